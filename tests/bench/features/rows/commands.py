@@ -15,6 +15,7 @@ from yarl import URL
 
 from tests.bench.features.model import Feature, Peer, unique
 from tests.bench.features.rows.objects import config_maps, pods
+from tests.bench.features.rows.traffic import requests
 from tests.bench.features.stages import HOST, REAL
 from tests.support.builders import service
 from tests.support.client_versions import fetched
@@ -166,10 +167,12 @@ GET_PODS: Final = "kubectl get pods -n NAMESPACE -o wide"
 KUBECTL: Final = Peer("`kubectl get`", partial(_with_pods, GET_PODS))
 UP: Final = Peer("`up`", partial(_life, []))
 RING: Final = "--networks gossip --topology ring --nodes 4 --runs 1 --settle 30s"
+CURL: Final = "curl -sSf --noproxy * http://store/?n=[1-COUNT]"
 CREATE: Final = "create -f objects.json"
 WITH_PODS: Final = {
     "podwire.trace": ("podwire trace tools web.NAMESPACE:80", KUBECTL),
     "podwire.diagnose": ("podwire diagnose", KUBECTL),
+    "podwire.status": ("podwire status", KUBECTL),
     "podwire.logs": ("podwire logs deployment/web -n NAMESPACE", KUBECTL),
     "podwire.kubectl": ("podwire kubectl --builtin get pods -n NAMESPACE -o yaml", KUBECTL),
     "kubectl.get": (GET_PODS, CLIENT),
@@ -179,7 +182,6 @@ WITH_PODS: Final = {
 FEATURES: Final = [
     Feature("podwire.up", "Nodes", 2, partial(_life, []), HOST, PYTHON),
     Feature("podwire.start", "Nodes", 2, partial(_life, ["stop", "start"]), HOST, UP),
-    Feature("podwire.status", "Nodes", 2, partial(_life, ["status"]), HOST, PYTHON),
     Feature(
         "podwire.reach",
         "Workloads",
@@ -203,6 +205,14 @@ FEATURES: Final = [
         partial(_run, "podwire exec node-0 -- seq COUNT"),
         FRESH,
         Peer("kubectl's", partial(_run, "kubectl exec tools -- seq COUNT")),
+    ),
+    Feature(
+        "podwire.join",
+        "Requests of curl",
+        20,
+        partial(_run, f"podwire join tools -- {CURL}"),
+        FRESH,
+        Peer("`session`", requests),
     ),
     Feature(
         "podwire.compare",

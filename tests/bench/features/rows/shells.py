@@ -47,6 +47,13 @@ EMULATED: Final = {
         5,
         f"to=$(dig +short +search store); {EACH} nc -z $to 80; done",
     ),
+    "pod.tcpdump": (
+        "tools",
+        "Pings, captured and printed",
+        20,
+        "set -- $1 $(ip route show default); tcpdump -i eth0 -w pcap icmp & sleep 0.1; "
+        "ping -c $1 -i 0.002 $4; kill $!; wait; tcpdump -nr pcap | grep -c reply",
+    ),
     "node.kubectl": ("node-2", "Commands", 5, f"{EACH} kubectl get pods; done"),
     "node.etcdctl": (
         "node-2",
