@@ -5,8 +5,9 @@ from __future__ import annotations
 from typing import Final
 
 FACTOR: Final = 10
-# Equal runs differ by about this share, so a smaller difference is no measurement.
-NOISE: Final = 0.2
+# On an idle host, equal runs differ by about this share,
+# so a smaller difference is no measurement.
+NOISE: Final = 0.1
 EXPONENTS: Final = tuple(tenths / 10 for tenths in range(1, 41))
 
 

@@ -61,7 +61,7 @@ async def _cluster(bench: Bench, **settings: Any) -> AsyncIterator[None]:
         bench.cluster.session(node="node-1") as bench.http,
     ):
         bench.host = "store:80"
-        for name, node in (("tools", "node-1"), ("spare", "node-2")):
+        for name, node in (("tools", "node-1"), ("spare", "node-0")):
             manifest = pod(name, node, image="nicolaka/netshoot", command=["sleep", "infinity"])
             await bench.cluster.apply(manifest)
             await bench.cluster.wait(f"pod/{name}")

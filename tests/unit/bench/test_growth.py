@@ -15,8 +15,8 @@ def test_a_fixed_cost_does_not_lower_the_exponent(size: int, exponent: float) ->
 
 
 def test_a_cost_that_stays_within_the_noise_is_flat() -> None:
-    assert growth(10, (1.0, 0.95, 1.1)) == "flat"
+    assert growth(10, (1.0, 0.95, 1.05)) == "flat"
 
 
 def test_a_small_size_within_the_noise_gives_a_lower_bound() -> None:
-    assert growth(1000, (1.0, 0.99, 3.0)) == "≥ 1.0"
+    assert growth(1000, (1.0, 0.99, 2.0)) == "≥ 1.0"

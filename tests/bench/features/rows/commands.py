@@ -217,7 +217,7 @@ FEATURES: Final = [
     Feature(
         "podwire.compare",
         "A ring of 4 nodes, seconds",
-        20,
+        10,
         partial(_run, f"podwire compare {RING} --duration COUNTs"),
         HOST,
         PYTHON,

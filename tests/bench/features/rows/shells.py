@@ -49,10 +49,10 @@ EMULATED: Final = {
     ),
     "pod.tcpdump": (
         "tools",
-        "Pings, captured and printed",
+        "Packets of `ping`",
         20,
-        "set -- $1 $(ip route show default); tcpdump -i eth0 -w pcap icmp & sleep 0.1; "
-        "ping -c $1 -i 0.002 $4; kill $!; wait; tcpdump -nr pcap | grep -c reply",
+        "set -- $1 $(ip route show default); ping -i 0.002 $4 >/dev/null & "
+        "tcpdump -n -i eth0 -c $1 icmp; kill $!",
     ),
     "node.kubectl": ("node-2", "Commands", 5, f"{EACH} kubectl get pods; done"),
     "node.etcdctl": (
