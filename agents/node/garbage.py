@@ -27,6 +27,11 @@ WORK_S: Final = 0.05
 # More new objects than this are collected although there was no work: an idle node's heartbeats
 # leave a few each.
 MAX_NEW: Final = 700
+# In a large rollout, a node's share of the pods can take less than WORK_S per check, and a
+# collection each time would cost more than these pods.  So a node is not idle either while its
+# objects grow by about one pod's per check, for at most MAX_POSTPONED checks in a row.
+MAX_IDLE_GROWTH: Final = 250
+MAX_POSTPONED: Final = 12
 # While pods come and go a node collects after as many new objects as 12 pods have; while they only
 # come, after up to as many as 200 have.  It takes milliseconds, since the objects from before the
 # fork are left out.
@@ -80,6 +85,40 @@ def collection_paused() -> Iterator[None]:
             gc.enable()
 
 
+class IdleSchedule:
+    """Decides at each check whether to collect; pure."""
+
+    def __init__(self, used_s: float) -> None:
+        # The CPU time, and the collector's count of new objects, at the last check.
+        self._used_s = used_s
+        self._new = 0
+        self._had_work = True
+        # The first collection frees what the node's start has left, so it is not postponed.
+        self._may_postpone = 0
+
+    def is_due(self, used_s: float, new: int) -> bool:
+        """Return whether to collect now, given the process's CPU time and its new objects."""
+        is_busy = used_s - self._used_s > WORK_S
+        # The count falls if so many objects were created that Python has collected by itself.
+        is_growing = abs(new - self._new) > MAX_IDLE_GROWTH
+        self._used_s, self._new = used_s, new
+        if is_busy:
+            self._had_work = True
+            return False
+        if not self._had_work and new <= MAX_NEW:
+            return False
+        if is_growing and self._may_postpone:
+            self._may_postpone -= 1
+            self._had_work = True
+            return False
+        return True
+
+    def collected(self, used_s: float) -> None:
+        """Note a collection, whose own CPU time is no work."""
+        self._used_s, self._new = used_s, 0
+        self._had_work, self._may_postpone = False, MAX_POSTPONED
+
+
 def _collect_all() -> None:
     trim()
     _THRESHOLDS.reset()
@@ -100,13 +139,9 @@ async def collect_when_idle(
         await asyncio.sleep(after_s)
     if until_started is not None:
         await until_started()
-    had_work, before_s = True, used_s()
+    schedule = IdleSchedule(used_s())
     while True:
         await until_tick(PERIOD_S)
-        now_s = used_s()
-        if now_s - before_s > WORK_S:
-            had_work = True
-        elif had_work or gc.get_count()[0] > MAX_NEW:
+        if schedule.is_due(used_s(), gc.get_count()[0]):
             collect()
-            had_work, now_s = False, used_s()
-        before_s = now_s
+            schedule.collected(used_s())

@@ -16,7 +16,7 @@ async def test_garbage_is_collected_once_after_each_busy_period(
 ) -> None:
     monkeypatch.setattr(garbage, "until_tick", lambda period_s: asyncio.sleep(0))
     monkeypatch.setattr(garbage, "WORK_S", 0.05)
-    monkeypatch.setattr(garbage, "MAX_NEW", 1 << 30)
+    monkeypatch.setattr(gc, "get_count", lambda: (0, 0, 0))
     work = [0.01, 0.01, 2.0, 0.06, 0.01, 0.01, 0.04, 0.3, 0.0, 0.0]
     log: list[str] = []
     done = asyncio.Event()
@@ -41,20 +41,35 @@ async def test_garbage_is_collected_once_after_each_busy_period(
     assert text.startswith("0.01 collect 0.01 2.0 0.06 0.01 collect 0.01 0.04 0.3 0.0 collect 0.0")
 
 
-async def test_an_idle_node_collects_what_its_heartbeats_leave(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr(garbage, "until_tick", lambda period_s: asyncio.sleep(0))
-    counts = [0, 100, 900, 0, 0]
-    monkeypatch.setattr(gc, "get_count", lambda: (counts.pop(0) if counts else 0, 0, 0))
-    collected: list[int] = []
-    collecting = asyncio.create_task(
-        garbage.collect_when_idle(lambda: collected.append(len(counts)), lambda: 0.0)
-    )
-    while counts:
-        await asyncio.sleep(0)
-    collecting.cancel()
-    assert collected == [5, 2]
+def collections(growth: list[int]) -> list[int]:
+    """Return the checks at which a started node collects, if it uses next to no CPU time."""
+    schedule = garbage.IdleSchedule(0.0)
+    schedule.collected(0.0)
+    new, checks = 0, []
+    for check, objects in enumerate(growth):
+        new += objects
+        if schedule.is_due(0.0, new):
+            schedule.collected(0.0)
+            new = 0
+            checks.append(check)
+    return checks
+
+
+def test_an_idle_node_collects_what_its_heartbeats_leave() -> None:
+    assert collections([100] * 20) == [7, 15]
+
+
+def test_a_node_whose_pods_start_slowly_collects_once_after_the_last() -> None:
+    assert collections([1000] * 10 + [0] * 5) == [10]
+
+
+def test_a_node_that_keeps_growing_still_collects() -> None:
+    checks = garbage.MAX_POSTPONED + 1
+    assert collections([1000] * 2 * checks) == [checks - 1, 2 * checks - 1]
+
+
+def test_the_collection_after_the_start_is_not_postponed() -> None:
+    assert garbage.IdleSchedule(0.0).is_due(0.0, 50_000)
 
 
 def test_a_node_that_finds_no_garbage_looks_less_often() -> None:
