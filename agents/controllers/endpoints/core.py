@@ -55,7 +55,7 @@ def plan_endpoints(
     chosen = [b for b in backends(service, pods, seen) if publish or not b.terminating]
     truncated = len(chosen) > MAX_ADDRESSES
     if truncated:
-        chosen = sorted(chosen, key=lambda b: not b.serving)[:MAX_ADDRESSES]
+        chosen = _truncate(chosen, current)
     labels = {key: value for key, value in labels_of(service).items() if key != HEADLESS_LABEL}
     labels |= MANAGED_BY_CONTROLLER
     if is_headless(service):
@@ -83,6 +83,23 @@ def plan_endpoints(
     if not body:
         return Plan()
     return Plan((Patch.of(ENDPOINTS, current, body),))
+
+
+def _truncate(chosen: list[Backend], current: Object | None) -> list[Backend]:
+    """Return the backends that fit, in their order; ready ones are preferred, as upstream.
+
+    Among equals, those in ``current`` stay: otherwise most new pods would displace another, and
+    each time all addresses would be written and sent to all watchers.
+    """
+    listed = {
+        address.get("ip")
+        for subset in (current or {}).get("subsets") or ()
+        for field in ("addresses", "notReadyAddresses")
+        for address in subset.get(field) or ()
+    }
+    ranks = [(not backend.serving, backend.ip not in listed) for backend in chosen]
+    best = sorted(range(len(chosen)), key=ranks.__getitem__)[:MAX_ADDRESSES]
+    return [chosen[place] for place in sorted(best)]
 
 
 def endpoint_subsets(service: Object, chosen: list[Backend], *, publish: bool) -> list[Object]:

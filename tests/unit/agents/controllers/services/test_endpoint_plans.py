@@ -214,6 +214,21 @@ def test_a_pod_has_a_name_only_in_its_own_subdomain() -> None:
     assert [a.get("hostname") for a in subset["addresses"]] == ["first", None]
 
 
+def test_endpoints_over_capacity_are_rewritten_only_for_their_own_pods() -> None:
+    many = [backend(number) for number in range(1100)]
+    (create,) = plan_endpoints(stored_service(), many[50:], None).actions
+    assert isinstance(create, Create)
+    assert plan_endpoints(stored_service(), many, create.obj) == Plan()
+    many[500] = backend(500, ready=False)
+    (patch,) = plan_endpoints(stored_service(), many, create.obj).actions
+    assert isinstance(patch, Patch)
+    before, after = (
+        {address["ip"] for address in each["subsets"][0]["addresses"]}
+        for each in (create.obj, patch.body)
+    )
+    assert (before - after, len(after)) == ({many[500]["status"]["podIP"]}, 1000)
+
+
 def test_endpoints_over_capacity_are_truncated_ready_first_and_annotated() -> None:
     many = [backend(number, ready=number >= 10) for number in range(1005)]
     (create,) = plan_endpoints(stored_service(), many, None).actions
