@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from podwire.agents.controllers.shared.core.actions import Emit, Plan
 from podwire.agents.controllers.shared.core.claims import (
     OWNER_INDEX,
+    Standing,
     adopters,
     by_controller,
     candidates,
@@ -16,6 +17,7 @@ from podwire.agents.controllers.shared.core.claims import (
     owner_key,
 )
 from podwire.agents.controllers.shared.core.expectations import Expectations
+from podwire.agents.controllers.shared.core.versions import SeenVersions
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import is_deleting, key_of, object_reference, uid_of
@@ -50,12 +52,15 @@ class OwnedPods:
         self._pods = context.informer(PODS)
         self._pods.add_index(OWNER_INDEX, by_controller)
         self._expectations = Expectations()
+        # The pods that each existing owner had at its last claim.
+        self._seen: dict[str, SeenVersions[Standing]] = {}
         self._owners.add_handler(self._on_owner)
         self._pods.add_handler(self._on_pod)
 
     def _on_owner(self, event: str, old: Object | None, new: Object | None) -> None:
         if new is None and old is not None:
             self._expectations.forget(key_of(old))
+            self._seen.pop(key_of(old), None)
 
     def _on_pod(self, event: str, old: Object | None, new: Object | None) -> None:
         pod = new if new is not None else old
@@ -82,8 +87,10 @@ class OwnedPods:
 
     async def claim(self, owner: Object, selector: Selector) -> list[Object]:
         """The owner's pods, after adopting and releasing."""
-        lister = self._pods.lister
-        claims = claim(owner, self._resource, selector, candidates(owner, lister), PODS)
+        key, pods = key_of(owner), candidates(owner, self._pods.lister)
+        exists = self._owners.lister.get_by_key(key) is not None
+        seen = self._seen.setdefault(key, SeenVersions()) if exists else None
+        claims = claim(owner, self._resource, selector, pods, PODS, seen)
         await self._context.carry_out(Plan(claims.patches))
         return claims.mine
 

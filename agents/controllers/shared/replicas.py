@@ -10,15 +10,17 @@ from podwire.agents.controllers.shared.core.claims import OWNER_INDEX, by_contro
 from podwire.agents.controllers.shared.core.numbers import replicas_of
 from podwire.agents.controllers.shared.core.replicas import (
     BURST_REPLICAS,
+    Replica,
     plan_replicas,
     replicaset_status,
 )
 from podwire.agents.controllers.shared.core.template import pod_from_template
+from podwire.agents.controllers.shared.core.versions import SeenVersions
 from podwire.agents.controllers.shared.owned_pods import POD_EVENTS, OwnedPods
 from podwire.agents.controllers.shared.pace import Pace
 from podwire.agents.controllers.shared.record import ControllerRecord
 from podwire.emulator.kube.client.errors import ApiError
-from podwire.emulator.kube.client.meta import controller_of, is_deleting
+from podwire.emulator.kube.client.meta import controller_of, is_deleting, key_of
 from podwire.emulator.kube.client.resource import PODS
 
 if TYPE_CHECKING:
@@ -37,6 +39,8 @@ class ReplicaLoop:
         self._sets = context.informer(resource)
         self._sets.add_index(OWNER_INDEX, by_controller)
         self._pace = Pace(context.clock.monotonic)
+        # The pods that each object had when its status was last computed.
+        self._seen: dict[str, SeenVersions[Replica]] = {}
         queue = context.queue(self._reconcile)
         self._pods = OwnedPods(context, resource, queue)
         self._sets.add_handler(adds_to(queue))
@@ -47,6 +51,7 @@ class ReplicaLoop:
             return wait_s
         selector = selector_of(rs) if rs is not None else None
         if rs is None or selector is None:
+            self._seen.pop(key, None)
             return None
         with self._pace.resting_after(key, len(self._pods.of(rs))):
             return await self._sync(rs, selector)
@@ -79,7 +84,8 @@ class ReplicaLoop:
 
     async def write_status(self, rs: Object, pods: list[Object], failure: str) -> float | None:
         """Update the status, and return when it will change without an event."""
-        status, again_s = replicaset_status(rs, pods, failure, self._context.now())
+        seen = self._seen.setdefault(key_of(rs), SeenVersions())
+        status, again_s = replicaset_status(rs, pods, failure, self._context.now(), seen)
         known = rs.get("status") or {}
         if status != known:
             await self._context.do(Patch.status(self._resource, rs, replacing(known, status)))

@@ -9,6 +9,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.pods import is_finished, is_ready
+from podwire.agents.controllers.shared.core.versions import SeenVersions
 from podwire.emulator.kube.apimachinery.hostports import container_ports
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import (
@@ -81,7 +82,6 @@ def is_headless(service: Mapping[str, Any]) -> bool:
 class _Seen(NamedTuple):
     """What a version of a pod is for a Service; ``place`` sorts by address."""
 
-    pod: Object
     place: str
     backend: Backend | None
 
@@ -90,29 +90,22 @@ class SeenPods:
     """The pods of one Service at the last look.  Of many, few have changed since."""
 
     def __init__(self) -> None:
-        # For each IP version, by the identity of the pods' versions, which are kept here, so that
-        # none is reused.
-        self._seen: dict[int, dict[int, _Seen]] = {}
-        self._ports: object = None
+        self._by_ip_version: dict[int, SeenVersions[_Seen]] = {}
 
     def inspect(
         self, service: Mapping[str, Any], pods: Iterable[Object], version: int
     ) -> list[_Seen]:
         """Look at the pods that are new or have changed; return those with an address."""
-        name, ports = name_of(service), service["spec"].get("ports")
-        if self._ports != (name, ports):
-            self._seen, self._ports = {}, (name, ports)
-        known = self._seen.get(version, {})
-        self._seen[version] = seen = {
-            id(pod): known.get(id(pod)) or _inspect(service, pod, version) for pod in pods
-        }
-        return [each for each in seen.values() if each.backend is not None]
+        seen = self._by_ip_version.setdefault(version, SeenVersions())
+        inputs = name_of(service), service["spec"].get("ports")
+        found = seen.map(lambda pod: _inspect(service, pod, version), pods, inputs)
+        return [each for each in found if each.backend is not None]
 
 
 def _inspect(service: Mapping[str, Any], pod: Object, version: int) -> _Seen:
     backend = _backend(service, pod, version)
     number = 0 if backend is None else address_or_none(backend.ip) or 0
-    return _Seen(pod, f"{number:08x}.{uid_of(pod)}", backend)
+    return _Seen(f"{number:08x}.{uid_of(pod)}", backend)
 
 
 def backends(

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import Patch
+from podwire.agents.controllers.shared.core.versions import SeenVersions
 from podwire.emulator.kube.apimachinery.labels import Selector, SelectorError, from_label_selector
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 from podwire.emulator.kube.client.meta import (
@@ -74,6 +75,15 @@ class Claims(NamedTuple):
     patches: tuple[Patch, ...]
 
 
+class Standing(NamedTuple):
+    """What decides whether an owner claims an object."""
+
+    obj: Object
+    is_selected: bool
+    is_own: bool
+    is_orphan: bool
+
+
 def selector_of(owner: Mapping[str, Any]) -> Selector | None:
     """The selector of a workload; None for one that is missing, empty or malformed.
 
@@ -96,26 +106,30 @@ def claim(
     selector: Selector,
     objects: Iterable[Object],
     of: Resource,
+    seen: SeenVersions[Standing] | None = None,
 ) -> Claims:
     """Sort out ``objects`` (kind ``of``): keep, adopt, release or leave alone.
 
     Orphans that match are adopted; own objects that match no more are released.  An owner that is
-    being deleted adopts and releases nothing.
+    being deleted adopts and releases nothing.  With ``seen``, only changed objects are examined.
     """
     mine: list[Object] = []
     patches: list[Patch] = []
     uid = uid_of(owner)
-    for obj in objects:
-        matches = selector.matches(labels_of(obj))
+
+    def standing(obj: Object) -> Standing:
         controller = controller_of(obj)
-        if controller is not None:
-            if controller.get("uid") != uid:
-                continue
-            if matches:
+        is_own = controller is not None and controller.get("uid") == uid
+        return Standing(obj, selector.matches(labels_of(obj)), is_own, controller is None)
+
+    standings = (seen or SeenVersions()).map(standing, objects, (uid, selector))
+    for obj, is_selected, is_own, is_orphan in standings:
+        if is_own:
+            if is_selected:
                 mine.append(obj)
             elif not is_deleting(owner):
                 patches.append(_release(obj, uid, of))
-        elif matches and not is_deleting(owner) and not is_deleting(obj):
+        elif is_orphan and is_selected and not is_deleting(owner) and not is_deleting(obj):
             mine.append(obj)
             patches.append(_adopt(obj, owner_reference(owner, resource), of))
     return Claims(mine, tuple(patches))

@@ -9,7 +9,13 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire.agents.controllers.shared.core.actions import soonest
-from podwire.agents.controllers.shared.core.pods import available_in_s, deletion_order, is_active
+from podwire.agents.controllers.shared.core.pods import (
+    available_in_s,
+    deletion_order,
+    is_active,
+    is_ready,
+)
+from podwire.agents.controllers.shared.core.versions import SeenVersions
 from podwire.emulator.kube.apimachinery.labels import has_labels
 from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.meta import format_time, labels_of
@@ -28,6 +34,15 @@ class ReplicaSetPlan(NamedTuple):
 
     create: int
     delete: tuple[Object, ...]
+
+
+class Replica(NamedTuple):
+    """How a pod counts in the status."""
+
+    pod: Object
+    is_active: bool
+    is_fully_labeled: bool
+    is_ready: bool
 
 
 def plan_replicas(
@@ -50,21 +65,34 @@ def plan_replicas(
 
 
 def replicaset_status(
-    rs: Mapping[str, Any], pods: Iterable[Object], failure: str, now: float
+    rs: Mapping[str, Any],
+    pods: Iterable[Object],
+    failure: str,
+    now: float,
+    seen: SeenVersions[Replica] | None = None,
 ) -> tuple[Object, float | None]:
     """The status, and when it will change without an event (minReadySeconds).
 
     ``failure`` is the reason and message of a failed creation or deletion, ``reason: message``,
-    empty if all went well.
+    empty if all went well.  With ``seen``, only changed pods are examined.
     """
     template_labels = (rs["spec"].get("template") or {}).get("metadata", {}).get("labels") or {}
     min_ready_s = int(rs["spec"].get("minReadySeconds") or 0)
-    active = [pod for pod in pods if is_active(pod)]
-    waits = [available_in_s(pod, min_ready_s, now) for pod in active]
+
+    def replica(pod: Object) -> Replica:
+        is_labeled = has_labels(labels_of(pod), template_labels)
+        return Replica(pod, is_active(pod), is_labeled, is_ready(pod))
+
+    replicas = (seen or SeenVersions()).map(replica, pods, template_labels)
+    active = [each for each in replicas if each.is_active]
+    ready = [each.pod for each in active if each.is_ready]
+    waits = [
+        wait for pod in ready if min_ready_s and (wait := available_in_s(pod, min_ready_s, now))
+    ]
     counts = {
-        "fullyLabeledReplicas": sum(has_labels(labels_of(pod), template_labels) for pod in active),
-        "readyReplicas": sum(wait is not None for wait in waits),
-        "availableReplicas": sum(wait == 0.0 for wait in waits),
+        "fullyLabeledReplicas": sum(each.is_fully_labeled for each in active),
+        "readyReplicas": len(ready),
+        "availableReplicas": len(ready) - len(waits),
     }
     status: Object = {"replicas": len(active)}
     # Go's omitempty: a zero is not written.
@@ -72,7 +100,7 @@ def replicaset_status(
     status["observedGeneration"] = rs["metadata"].get("generation", 0)
     if failure:
         status["conditions"] = [_failure_condition(rs, failure, now)]
-    return status, soonest(*(wait for wait in waits if wait))
+    return status, soonest(*waits)
 
 
 def _failure_condition(rs: Mapping[str, Any], failure: str, now: float) -> Object:

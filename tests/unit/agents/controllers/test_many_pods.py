@@ -8,9 +8,12 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from podwire.agents.controllers.shared.core.backends import SeenPods, backends
+from podwire.agents.controllers.shared.core.claims import claim, selector_of
+from podwire.agents.controllers.shared.core.replicas import replicaset_status
+from podwire.agents.controllers.shared.core.versions import SeenVersions
 from podwire.agents.controllers.shared.pace import FEW, MAX_REST_S, REST_FACTOR, Pace
 from podwire.agents.controllers.shared.service_pods import ServicePods
-from podwire.emulator.kube.client.resource import PODS, SERVICES
+from podwire.emulator.kube.client.resource import PODS, REPLICASETS, SERVICES
 from tests.support.apiserver.local_informer import Collection
 from tests.support.builders import running_pod, stored_service
 from tests.support.operations import executed_lines
@@ -133,6 +136,42 @@ def test_a_service_port_changes_without_scanning_its_pods(part: dict[str, int]) 
     other["spec"]["ports"][0]["targetPort"] = 8081
     cluster.collections[SERVICES].put(other)
     assert set(cluster.queued) == {"default/s1"}
+
+
+def test_a_result_is_derived_again_only_if_its_object_or_the_inputs_change() -> None:
+    derived: list[int] = []
+
+    def derive(obj: dict[str, Any]) -> int:
+        derived.append(obj["number"])
+        return derived[-1]
+
+    seen: SeenVersions[int] = SeenVersions()
+    first, second, changed = ({"number": number} for number in range(3))
+    assert seen.map(derive, [first, second], "old") == [0, 1]
+    assert seen.map(derive, [changed, first], "old") == [2, 0]
+    assert seen.map(derive, [first], "new") == [0]
+    assert derived == [0, 1, 2, 0]
+
+
+def test_a_replica_set_does_not_examine_its_unchanged_pods_again() -> None:
+    rs = {"metadata": {"name": "rs", "uid": "1"}, "spec": {"selector": {"tier": "web"}}}
+    wanted = selector_of(rs)
+    assert wanted is not None
+    pods = [backend(number) for number in range(100)]
+    for pod in pods:
+        pod["metadata"]["ownerReferences"] = [{"uid": "1", "controller": True}]
+    standings: SeenVersions[Any] = SeenVersions()
+    replicas: SeenVersions[Any] = SeenVersions()
+    ready: list[int] = []
+
+    def reconcile() -> None:
+        mine = claim(rs, REPLICASETS, wanted, pods, PODS, standings).mine
+        ready.append(replicaset_status(rs, mine, "", 0.0, replicas)[0].get("readyReplicas", 0))
+
+    first = executed_lines(reconcile)
+    pods[3] = pods[3] | {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}
+    assert executed_lines(reconcile) < first / 2
+    assert ready == [0, 1]
 
 
 def test_a_changed_pod_costs_the_same_behind_a_service_with_ten_times_as_many() -> None:
