@@ -303,9 +303,15 @@ class SendState:
     # -- recovery ----------------------------------------------------------------------------
 
     def _soonest_answer_s(self) -> float:
-        """Return the shortest usual round trip; packets that overtake others lower the minimum."""
+        """Return the shortest usual round trip; packets that overtake others lower the minimum.
+
+        After a timeout, the average may be that of a queue that has gone.  Every retransmission
+        would then seem needless, and each further timeout would repair only one segment.
+        """
         rtt = self.rtt
-        return max(rtt.minimum, (rtt.srtt or 0.0) / 2) if self.board.reorderings else rtt.minimum
+        if not self.board.reorderings or self.recovery is Recovery.LOSS:
+            return rtt.minimum
+        return max(rtt.minimum, (rtt.srtt or 0.0) / 2)
 
     def _review_recovery(self, *, is_advance: bool, was_delayed: bool) -> None:
         """End a recovery that is complete, and undo one that proves needless."""
@@ -318,6 +324,10 @@ class SendState:
             self._doubts_timeout = self._doubts_timeout - 1 if is_advance else 0
         if is_needless or was_delayed:
             board.revive(self.una)
+        if is_needless and self.recovery is Recovery.LOSS:
+            # The later data may be lost all the same.  A probe finds out before the next timeout,
+            # which has backed off.
+            self._may_probe, self._probe_end = True, self.una
         if is_needless:
             self.cc.undo()
         elif is_complete and self.recovery is Recovery.FAST:

@@ -139,6 +139,29 @@ def test_a_timeout_that_was_too_early_costs_one_retransmission() -> None:
     assert (flow.snd.recovery, flow.snd.retransmits) == (Recovery.OPEN, 1)
 
 
+def test_a_timeout_is_not_taken_for_needless_because_the_path_has_become_faster() -> None:
+    flow = Flow(4)
+    flow.snd.rtt.minimum = RTT_S / 20
+    flow.ack(RTT_S, 0, (1, 2))
+    flow.ack(RTT_S + 0.0001, 4)
+    flow.write(8, 2 * RTT_S)  # all of it is lost
+    timeout_at = flow.snd.rto_at
+    assert (flow.snd.board.reorderings, flow.timeout()) == (1, [4])
+    assert flow.ack(timeout_at + RTT_S / 10, 5) == [5, 6]
+
+
+def test_a_probe_follows_a_timeout_whose_segment_had_only_lost_its_ack() -> None:
+    flow = Flow(8)  # all but the first are lost
+    assert flow.loss_timer() == [7]
+    timeout_at = flow.snd.rto_at
+    assert flow.timeout() == [0]
+    assert flow.ack(timeout_at + RTT_S, 1, (0, 1)) == []
+    probe_at = flow.snd.loss_at
+    assert probe_at < flow.snd.rto_at
+    assert flow.loss_timer() == [7]
+    assert flow.ack(probe_at + RTT_S, 1, (7, 8))[0] == 1
+
+
 def test_after_a_real_timeout_the_old_data_follows_the_new() -> None:
     flow = Flow(30)
     flow.timeout()
