@@ -95,6 +95,8 @@ async def run_command(ctx: ShellContext, argv: Sequence[str]) -> int:
 
 def report_failure(ctx: ShellContext, name: str, error: Exception) -> int:
     """Print one line for the exception that ended a command, and return the exit status."""
+    while isinstance(error, ExceptionGroup):  # the first task that failed has ended the command
+        error = error.exceptions[0]
     if isinstance(error, BrokenPipeError):
         return EXIT_SIGPIPE
     status = error.status if isinstance(error, OptionError) else 1
