@@ -143,7 +143,7 @@ def test_the_map_copies_no_untried_deletion_from_an_explanation() -> None:
     assert symptom is not None
     removal = Removal((Deletion("node-0", "root", ("ip", "route", "del", "10.9.0.0/16")),))
     root = removing(replace(symptom, remedy="Repair it: ip route del 10.9.0.0/16"), removal)
-    outcomes = WatchedOutcomes(Mock())
+    outcomes = WatchedOutcomes(Mock(), notify=Mock(), slowdown=1)
     outcomes._explanations[finding_identity(symptom)] = Explanation(root)
 
     assert "There is no command" in outcomes.explained(symptom, evidence).remedy
