@@ -45,18 +45,18 @@ def test_a_file_that_grows_in_place_and_moves_to_disk_is_counted_once(tmp_path: 
 
 
 def calls_beside(others: int) -> int:
-    """Count the function calls of creating and removing a file."""
+    """Count the shell's calls for creating and removing a file, but not those of other code."""
     existing = {f"/data/{number}": (b"x", 0.0) for number in range(others)}
-    files, calls = MemoryFiles(lambda: 0.0, files=existing), []
+    files, modules = MemoryFiles(lambda: 0.0, files=existing), []
     before = sys.getprofile()
-    sys.setprofile(lambda *_: calls.append(None))
+    sys.setprofile(lambda frame, *_: modules.append(frame.f_globals.get("__name__", "")))
     try:
         files.write("/data/new", b"x")
         files.remove("/data/new")
     finally:
         sys.setprofile(before)
-    return len(calls)
+    return sum(".shell." in name and name.startswith("podwire.") for name in modules)
 
 
 def test_a_write_does_not_depend_on_the_number_of_other_files() -> None:
-    assert calls_beside(300) <= calls_beside(3)
+    assert 0 < calls_beside(300) == calls_beside(3)
