@@ -12,6 +12,7 @@ import aiohttp
 from podwire.apps.learn.lesson import Apply, Check, Command, FaultStep, FreshPod, Lesson, Step
 from podwire.apps.learn.persistence import Persistence
 from podwire.apps.learn.probes import Probes
+from podwire.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
 from podwire.testing.objects import Objects
@@ -30,6 +31,7 @@ CHECK_TIMEOUT_S: Final = 30.0
 # How long the cluster may take to work after the setup, and to fail after the fault.
 CONVERGENCE_S: Final = 120.0
 PAUSE_S: Final = 0.5
+DIAGNOSIS_PAUSE_S: Final = 3.0
 # A result counts if this many rounds in a row have it: one round can catch a change halfway.
 ROUNDS: Final = 2
 MAX_DETAIL: Final = 200
@@ -37,6 +39,10 @@ MAX_DETAIL: Final = 200
 _INVENTORY: Final = """kubectl get pods,svc,cm,netpol,deploy,ds,sts,ing -A --no-headers -o \\
 custom-columns=:.kind,:.metadata.name,:.metadata.uid,:.metadata.ownerReferences | grep '<none>$'"""
 _FAILURES: Final = (PodwireError, OSError, aiohttp.ClientError)
+# A lesson's checks test symptoms, which half a repair can hide.  So every repair has this goal too.
+FAULT_IS_GONE: Final = Check(
+    "No part of the fault is left.", Command("diagnose", ""), 0, "", probe=None, backend=None
+)
 
 
 @dataclass(frozen=True)
@@ -85,6 +91,9 @@ class Exercise:
         self._rng = rng
         self._api = api
         self.persistence = Persistence(lesson, machines, api)
+        # The findings that the fault has caused; ``prepare`` sets them.  A learner's other
+        # problems, such as a crashing test pod, do not keep the lesson unsolved.
+        self.fault_findings: list[str] = []
 
     @property
     def machines(self) -> Machines:
@@ -106,13 +115,39 @@ class Exercise:
         if unmet(results := await self._until(CONVERGENCE_S, solved=True, rounds=1)):
             raise PodwireError(f"the checks must pass after the setup: {describe(results)}")
         report("Breaking the cluster")
+        is_diagnosed = not self.lesson.fault_remains
+        earlier = await self._findings() if is_diagnosed else set[str]()
         await self.perform(self.lesson.fault)
         if not unmet(await self._until(CONVERGENCE_S, solved=False, rounds=1)):
             raise PodwireError("fault: all checks still pass; add a check that the fault breaks")
+        if is_diagnosed:
+            self.fault_findings = sorted(await self._findings() - earlier)
 
     async def check(self, settle_s: float = 0) -> list[Result]:
         """Run the checks; a repair has ``settle_s``, or else the lesson's time, to take effect."""
-        return await self._until(settle_s or self.lesson.settle_s, solved=True, rounds=ROUNDS)
+        loop, settle_s = asyncio.get_running_loop(), settle_s or self.lesson.settle_s
+        deadline = loop.time() + settle_s
+        results = await self._until(settle_s, solved=True, rounds=ROUNDS)
+        while not unmet(results) and (problem := await self._rest_of_fault()):
+            if loop.time() >= deadline:
+                return [*results, Result(FAULT_IS_GONE, problem)]
+            await asyncio.sleep(DIAGNOSIS_PAUSE_S)
+        return results
+
+    async def _rest_of_fault(self) -> str:
+        """Return why the fault does not count as gone, without giving its cause away."""
+        try:
+            if self.fault_findings and not (await self._findings()).isdisjoint(self.fault_findings):
+                return "podwire diagnose still finds it"
+        except _FAILURES as error:
+            return f"cannot be tested: {_last_line(str(error))}"
+        return ""
+
+    async def _findings(self) -> set[str]:
+        """Return the kind and the subject of each problem that ``diagnose`` finds."""
+        machines = self._machines
+        findings, _ = await settled_findings(self._api, machines.status, machines.transport)
+        return {" ".join((each.kind, *each.subject)) for each in findings if not each.is_note}
 
     async def review(self, given: dict[str, str]) -> tuple[list[Result], str]:
         """Run the checks; if one fails, also name the ``given`` objects that are gone."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 import re
 import sys
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.agents import networks
@@ -19,7 +19,7 @@ from podwire.emulator.spec.fields import TOP, Fields, type_name
 from podwire.testing.schedule import Entry, read_timetable
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Mapping, Sequence
 
 PodName = tuple[str, str]  # with the namespace first
 
@@ -49,6 +49,7 @@ _REPAIR_FIELDS: Final = {
     "solution": "move it into a step",
     "shortcuts": "remove the field",
     "validTricks": "remove the field",
+    "faultRemains": "remove the field",
 }
 
 
@@ -155,6 +156,10 @@ class Lesson:
     # Only a walk-through has steps; its question, look, fault, checks, hints, solution and
     # shortcuts are empty.
     steps: tuple[GuidedStep, ...] = ()
+    # Why a repair need not have a step of the solution, by the step's place.
+    optional_steps: Mapping[str, str] = field(default_factory=dict)
+    # Why ``diagnose`` may still find the fault after a repair, if it may.
+    fault_remains: str = ""
 
 
 def parse(text: str, file: str) -> Lesson:
@@ -179,7 +184,7 @@ def parse_and_warn(text: str, file: str) -> Lesson:
 def _lesson(document: dict[Any, Any]) -> Lesson:
     texts = ("title", "scenario", "concept", "question", "look", "explanation")
     lists = ("setup", "fault", "checks", "hints", "solution", "shortcuts", "validTricks")
-    top = _fields(document, TOP, (*texts, "cluster", "settle", *lists, "steps"))
+    top = _fields(document, TOP, (*texts, "cluster", "settle", "faultRemains", *lists, "steps"))
     is_guided = "steps" in top
     for name, advice in _REPAIR_FIELDS.items():
         if is_guided and name in top:
@@ -202,6 +207,14 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
     def step(value: object, where: str) -> Step:
         return _step(value, where, spec, manifests)
 
+    optional_steps: dict[str, str] = {}
+
+    def solution_step(value: object, where: str) -> Step:
+        if isinstance(value, dict) and "optional" in value:
+            optional_steps[where] = _text(value["optional"], f"{where}.optional")
+            value = {name: each for name, each in value.items() if name != "optional"}
+        return step(value, where)
+
     return Lesson(
         title=" ".join(_required(top, "title").split()),
         scenario=_required(top, "scenario"),
@@ -214,12 +227,14 @@ def _lesson(document: dict[Any, Any]) -> Lesson:
         checks=items("checks", lambda value, where: _check(value, where, spec)),
         settle_s=settle_s,
         hints=items("hints", _text),
-        solution=items("solution", step),
+        solution=items("solution", solution_step),
         shortcuts=items("shortcuts", lambda value, where: _list(value, where, step), optional=True),
         explanation=_required(top, "explanation"),
         steps=items("steps", lambda value, where: _guided(value, where, spec), optional=True),
         warnings=tuple(warnings),
         valid_tricks=items("validTricks", _trick, optional=True),
+        optional_steps=optional_steps,
+        fault_remains=_optional(top, "faultRemains"),
     )
 
 
@@ -365,9 +380,9 @@ def _inject(value: dict[Any, Any], where: str) -> FaultStep:
     return FaultStep(where, (*entry.places, *nodes, *flags), entry)
 
 
-def _pod_name(fields: Fields, field: str) -> PodName:
-    if not _POD.fullmatch(name := _required(fields, field)):
-        raise UsageError(f"{fields.path(field)}: expected NAME or NAMESPACE/NAME, got {name!r}")
+def _pod_name(fields: Fields, key: str) -> PodName:
+    if not _POD.fullmatch(name := _required(fields, key)):
+        raise UsageError(f"{fields.path(key)}: expected NAME or NAMESPACE/NAME, got {name!r}")
     namespace, _, pod = name.rpartition("/")
     return namespace or "default", pod
 

@@ -54,8 +54,8 @@ def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
             raise
     try:
         Progress(name, source).save(cluster)
-        objects = asyncio.run(_prepare(cluster, lesson, name))
-        Progress(name, source, is_prepared=True, objects=objects).save(cluster)
+        objects, findings = asyncio.run(_prepare(cluster, lesson, name))
+        Progress(name, source, is_prepared=True, objects=objects, findings=findings).save(cluster)
     except BaseException:
         remove(cluster)
         raise
@@ -69,6 +69,7 @@ def remove(cluster: str) -> None:
 async def check(cluster: str, lesson: Lesson, current: Progress) -> Review:
     """Run ``Attempt.review``, and save the progress."""
     async with _exercise(cluster, lesson) as exercise:
+        exercise.fault_findings = current.findings
         attempt = Attempt(exercise, current.objects, current.step)
         review = await attempt.review()
     if attempt.step != current.step:
@@ -78,14 +79,15 @@ async def check(cluster: str, lesson: Lesson, current: Progress) -> Review:
     return review
 
 
-async def _prepare(cluster: str, lesson: Lesson, name: str) -> dict[str, str]:
+async def _prepare(cluster: str, lesson: Lesson, name: str) -> tuple[dict[str, str], list[str]]:
+    """Break the cluster; return the given objects, and the findings of the fault."""
     async with _exercise(cluster, lesson) as exercise:
         attempt = Attempt(exercise)
         try:
             await attempt.prepare()
         except PodwireError as error:
             raise PodwireError(f"{name}: {error}") from None
-        return attempt.given
+        return attempt.given, exercise.fault_findings
 
 
 @contextlib.asynccontextmanager

@@ -7,6 +7,7 @@ import re
 import shlex
 from typing import TYPE_CHECKING, Final
 
+from podwire.apps.learn.exercise import FAULT_IS_GONE
 from podwire.apps.learn.lesson import Apply, Check, FaultStep, GuidedStep, Lesson, Step
 from podwire.cluster.state.contents import LESSON
 from podwire.cluster.state.home import cluster_directory
@@ -107,7 +108,8 @@ def outcome(results: Sequence[Result], lesson: Lesson) -> str:
     """One line for each goal, in the lesson's order, and the symptom of each that is not met."""
     problems = {each.check.command.where: each.problem for each in results}
     lines = []
-    for check in lesson.checks:
+    has_rest = any(each.check is FAULT_IS_GONE for each in results)
+    for check in (*lesson.checks, FAULT_IS_GONE) if has_rest else lesson.checks:
         if (problem := problems.get(check.command.where)) is None:
             lines.append(f"wait  {check.goal}")
         else:

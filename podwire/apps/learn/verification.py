@@ -10,8 +10,14 @@ import random
 from collections import deque
 from typing import TYPE_CHECKING, Final
 
-from podwire.apps.learn.exercise import CONVERGENCE_S, Exercise, describe, unmet
+from podwire.apps.learn.exercise import CONVERGENCE_S, FAULT_IS_GONE, Exercise, describe, unmet
 from podwire.apps.learn.lesson import Command, Lesson
+from podwire.apps.learn.partial_solutions import (
+    MAX_COMBINED_COMMANDS,
+    PartialSolution,
+    command_count,
+    partial_solutions,
+)
 from podwire.apps.learn.tricks import RECREATE_PODS, TRICKS, try_tricks
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import PodwireError
@@ -33,6 +39,13 @@ def verify(lesson: Lesson, report: Callable[..., None]) -> None:
     simulate(lambda _: _solve_later(lesson, report), seed=0)
     for index in range(len(lesson.shortcuts)):
         simulate(functools.partial(_reject, lesson, index, report), seed=0)
+    for part in (parts := partial_solutions(lesson)):
+        simulate(functools.partial(_reject_part, lesson, part), seed=0)
+    if parts:
+        report("the checks fail if the solution lacks a required command")
+    if (count := command_count(lesson)) > MAX_COMBINED_COMMANDS:
+        advice = f"all subsets are tried with up to {MAX_COMBINED_COMMANDS}"
+        report(f"solution: its {count} commands were left out only one at a time; {advice}", "note")
 
 
 def verify_tricks(lesson: Lesson, report: Callable[..., None]) -> None:
@@ -84,7 +97,13 @@ async def _solve_later(lesson: Lesson, report: Callable[[str], None]) -> None:
 
 async def _solve(lesson: Lesson, exercise: Exercise) -> None:
     await exercise.perform(lesson.solution)
-    if unmet(results := await exercise.check()):
+    results = await exercise.check()
+    if any(each.check is FAULT_IS_GONE for each in results):
+        raise PodwireError(
+            "solution: 'podwire diagnose' still finds the fault; complete the solution, raise "
+            "'settle' if it needs more time, or add 'faultRemains: REASON' if it is a workaround"
+        )
+    if unmet(results):
         raise PodwireError(
             f"solution: the checks still fail ({describe(results)}); correct the solution, or "
             "raise 'settle' if it needs more time"
@@ -98,6 +117,18 @@ async def _reject(lesson: Lesson, index: int, report: Callable[[str], None], _: 
         if not (failed := unmet(await exercise.check())):
             raise PodwireError(f"{where}: all checks pass; add a check that rejects this shortcut")
         report(f"{where} is rejected by {', '.join(each.check.command.where for each in failed)}")
+
+
+async def _reject_part(lesson: Lesson, part: PartialSolution, _: object) -> None:
+    async with _broken_cluster(lesson) as exercise:
+        for step in part.steps:
+            with contextlib.suppress(PodwireError):  # a learner continues after an error
+                await exercise.perform([step])
+        if not unmet(await exercise.check()):
+            raise PodwireError(
+                f"solution: all checks pass without {' and '.join(part.omitted)}; add a check that "
+                "needs it, or give it a step of its own with 'optional: REASON'"
+            )
 
 
 @contextlib.asynccontextmanager

@@ -10,12 +10,14 @@ import pytest
 
 from podwire.agents.calico.kubecontrollers import policy
 from podwire.agents.calico.node import tunnel
-from podwire.apps.learn import catalog, verification
+from podwire.apps.learn import catalog, text, verification
+from podwire.apps.learn.exercise import unmet
 from podwire.apps.learn.lesson import parse
+from podwire.apps.learn.partial_solutions import partial_solutions
 from podwire.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.base.errors import PodwireError
 from tests.support.effort import examples
-from tests.support.lessons import example_with
+from tests.support.lessons import example_with, on_broken_cluster, perform
 
 if TYPE_CHECKING:
     from podwire.apps.learn.exercise import Exercise
@@ -87,7 +89,7 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
     verification.verify(lesson, lines.append)
     assert lines[2] == "the checks still pass after the pods are recreated"
     assert lesson.shortcuts
-    assert len(lines) == 4 + len(lesson.shortcuts)
+    assert len(lines) == 4 + len(lesson.shortcuts) + bool(partial_solutions(lesson))
 
 
 @pytest.mark.parametrize(
@@ -99,6 +101,10 @@ def test_a_built_in_lesson_fails_until_it_is_solved(
         (
             {"shortcuts": [[{"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=1"}]]},
             r"shortcuts\[0\]: all checks pass",
+        ),
+        (
+            {"solution": [{"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=1\nsleep 1"}]},
+            r"all checks pass without command 2 of solution\[0\]; .* 'optional: REASON'",
         ),
         (
             {
@@ -115,3 +121,37 @@ def test_a_faulty_lesson_is_reported(
     monkeypatch.setattr(verification, "LESSON_MINUTES", 0.2)
     with pytest.raises(PodwireError, match=message):
         verification.verify(parse(example_with(**fields), "mine.yaml"), lambda line: None)
+
+
+def test_half_a_repair_does_not_solve_a_lesson() -> None:
+    def delete(ports: str) -> dict[str, str]:
+        return {"node": "node-1", "run": f"iptables -t raw -D PREROUTING -p tcp {ports} -j DROP"}
+
+    async def scenario(exercise: Exercise) -> None:
+        await perform(exercise, delete("--sport 100:442"))
+        *goals, last, problem = text.outcome(await exercise.check(), exercise.lesson).splitlines()
+        assert {each.split()[0] for each in goals} == {"ok"}
+        assert last == "FAIL  No part of the fault is left."
+        assert problem.strip() == "podwire diagnose still finds it"
+        # The learner's own mistake is not the lesson's fault.
+        await perform(exercise, delete("--dport 100:442"), {"kubectl": "run typo --image=ngnix"})
+        assert not unmet(await exercise.check())
+        assert await exercise._findings()
+
+    on_broken_cluster(catalog.read_source("bgp"), scenario)
+
+
+def test_a_workaround_counts_only_with_a_reason() -> None:
+    fields = {
+        "fault": [{"node": "node-1", "run": "sysctl -w net.ipv4.ip_forward=0; touch /tmp/broken"}],
+        "checks": [{"goal": "x", "node": "node-1", "run": "test ! -e /tmp/broken"}],
+        "solution": [{"node": "node-1", "run": "rm /tmp/broken"}],
+    }
+    with pytest.raises(PodwireError, match=r"still finds the fault; .* 'faultRemains: REASON'"):
+        verification.verify(parse(example_with(**fields), "mine.yaml"), lambda line: None)
+
+    async def scenario(exercise: Exercise) -> None:
+        await exercise.perform(exercise.lesson.solution)
+        assert not unmet(await exercise.check())
+
+    on_broken_cluster(example_with(**fields, faultRemains="It is a workaround."), scenario)

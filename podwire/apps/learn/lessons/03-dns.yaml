@@ -99,6 +99,7 @@ solution:
     | sed 's/kubernetes corp.local/kubernetes cluster.local/' | kubectl replace -f -
 - kubectl: -n kube-system rollout restart deployment coredns
 - kubectl: -n kube-system rollout status deployment coredns
+  optional: It only waits for the new pods.
 shortcuts:
 # Only client learns the name.
 - - pod: client

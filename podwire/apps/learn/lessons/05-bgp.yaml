@@ -117,6 +117,7 @@ solution:
   run: iptables -t raw -I PREROUTING -p tcp --sport 179 -j ACCEPT
 - node: node-0
   run: birdc restart all
+  optional: BIRD retries by itself.
 shortcuts:
 # web uses its node's network.
 - - kubectl: delete pod web --now
@@ -138,6 +139,9 @@ shortcuts:
       until ip route | grep -q 'via 172.17.4.201.*bird'; do sleep 1; done
       sleep 2
       iptables -t raw -D PREROUTING -j ACCEPT
+# Only the sessions that node-1 opens work.
+- - node: node-1
+    run: iptables -t raw -D PREROUTING -p tcp --sport 100:442 -j DROP
 # The firewall admits everything from node-0.
 - - node: node-1
     run: |

@@ -118,8 +118,10 @@ hints:
 solution:
 - node: node-1
   run: ip link set flannel.1 mtu 1450
+  optional: With the ICMP error, senders adapt to the smaller MTU.
 - node: node-1
   run: iptables -D OUTPUT -p icmp --icmp-type destination-unreachable -j DROP
+  optional: With equal MTUs, no packet needs the ICMP error.
 shortcuts:
 # Only client has a smaller MTU.
 - - kubectl: delete pod client --now

@@ -113,6 +113,7 @@ hints:
 solution:
 - kubectl: -n kube-flannel set env ds/kube-flannel-ds FLANNELD_IFACE=eth1
 - kubectl: -n kube-flannel rollout status ds/kube-flannel-ds --timeout=100s
+  optional: It only waits for the new pods.
 shortcuts:
 # Routes for the two pods bypass the tunnel.
 - - node: node-0

@@ -46,7 +46,7 @@ _UNUSED: Final = re.compile(
     r"|^podwire/emulator/host/linux/(route_import|router_link|runner(_client)?)\."
     r"|^podwire/agents/node/control/programs/(host_containers|joined)\."
     r"|^podwire/agents/routed/node/(process|real_node)\."
-    r"|^podwire/apps/learn/(session|(walkthrough_)?verification)\.py"
+    r"|^podwire/apps/learn/(session|partial_solutions|(walkthrough_)?verification)\.py"
     r"|^podwire/(map/ui/(browser|published|server)|etcd/server/(flags|restore))\.py"
     # The clients, zones and DNSSEC of dnspython, and aiohttp's support for tests and Gunicorn.
     r"|^dns/(_?async\w+|_ddr|_trio_backend|e164|nameserver|query|quic|resolver|win32util|xfr)[./]"

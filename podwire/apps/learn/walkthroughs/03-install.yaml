@@ -31,6 +31,7 @@ steps:
     cluster's DNS server, is `Pending`:
 
     ```sh
+    kubectl describe node node-0 | grep Taints
     kubectl -n kube-system get pods -o wide
     ```
 
@@ -49,11 +50,7 @@ steps:
         { echo "$key is not the key of that taint" >&2; exit 1; }
   hints:
   - |
-    A taint is shown as `KEY:EFFECT`:
-
-    ```sh
-    kubectl describe node node-0 | grep Taints
-    ```
+    The line `Taints` shows it as `KEY:EFFECT`.
   solution: |
     KEY=$(kubectl get node node-0 -o jsonpath='{.spec.taints[0].key}')
     kubectl annotate --overwrite node node-0 taint=$KEY
