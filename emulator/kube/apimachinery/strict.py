@@ -54,7 +54,8 @@ _TIMES: Final = {
     "T": ("2006-01-02T15:04:05.000000Z07:00", re.compile(rf"{_CLOCK}\.\d{{6}}{_ZONE}")),
 }
 _POD_SPEC: Final = "@core.v1.PodSpec"
-_INT_RANGE = {"i": 1 << 31, "I": 1 << 63}
+# The type of a field's integers; that of an IntOrString has 32 bits.
+_INTEGERS: Final = {"i": ("i", 1 << 31), "I": ("I", 1 << 63), "o": ("i", 1 << 31)}
 _NOT_BASE64: Final = re.compile(r"[^A-Za-z0-9+/=]")
 _JSON_NAMES = ((bool, "bool"), (str, "string"), (dict, "object"), (list, "array"))
 
@@ -292,19 +293,24 @@ class _Walker:
             _check_time(value, code)
         if code == "y":
             _check_base64(value)
-        bound = _INT_RANGE.get(code)
-        if bound is not None and not -bound <= value < bound:
-            self._wrong(value, code, stack, owner)
+        if code in _INTEGERS and isinstance(value, int):
+            integer, bound = _INTEGERS[code]
+            if not -bound <= value < bound:
+                raise _cannot_unmarshal(f"number {value}", integer, stack, owner)
 
     def _wrong(self, value: Any, code: str, stack: str, owner: TypeShape) -> None:
         if code in ("t", "T") and not isinstance(value, str):
             raise DecodeError(
                 f"json: cannot unmarshal {json_name(value)} into Go value of type string"
             )
-        raise DecodeError(
-            f"json: cannot unmarshal {json_name(value)} into Go struct field "
-            f"{owner.go_name}.{stack} of type {go_type(code)}"
-        )
+        raise _cannot_unmarshal(json_name(value), code, stack, owner)
+
+
+def _cannot_unmarshal(what: str, code: str, stack: str, owner: TypeShape) -> DecodeError:
+    return DecodeError(
+        f"json: cannot unmarshal {what} into Go struct field {owner.go_name}.{stack} of type "
+        f"{go_type(code)}"
+    )
 
 
 def _text_of(value: Object) -> bytes:

@@ -100,6 +100,27 @@ def test_deeply_nested_documents_are_parsed_or_rejected(depth: int) -> None:
             assert dump_json(found) == data
 
 
+@pytest.mark.parametrize(
+    ("spec", "bits"),
+    [
+        ('{"priority":%d}', 32),
+        ('{"activeDeadlineSeconds":%d}', 64),
+        ('{"securityContext":{"supplementalGroups":[%d]}}', 64),
+        ('{"containers":[{"livenessProbe":{"tcpSocket":{"port":%d}}}]}', 32),
+    ],
+)
+def test_an_integer_must_fit_its_type(spec: str, bits: int) -> None:
+    def check(number: int) -> list[str]:
+        pod = strict.load_json(f'{{"spec":{spec % number}}}'.encode())
+        return strict.check(pod, "core.v1.Pod", shapes(), strict=True)
+
+    bound = 1 << (bits - 1)
+    assert check(bound - 1) == check(-bound) == []
+    for number in (bound, -bound - 1):
+        with pytest.raises(strict.DecodeError, match=f"number {number} into .* type int{bits}$"):
+            check(number)
+
+
 def test_the_spec_cache_does_not_hide_errors_in_similar_pods() -> None:
     def findings(spec: str) -> list[str]:
         pod = strict.load_json(f'{{"spec":{spec}}}'.encode())
