@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import contextlib
 import json
 import signal
 import subprocess
@@ -115,6 +117,12 @@ spec:
     await page.until("document.querySelector('tbody tr').innerText.includes('1/1')")
 
     await page.click("tbody button", "Scale")
+    await page.type("#replicas", "99999999999")
+    await page.click("dialog button", "Scale")
+    await page.shows("number 99999999999", "of type int32")
+    (logged,) = page.errors
+    assert "422" in logged
+    page.errors.clear()
     await page.type("#replicas", "3")
     await page.click("dialog button", "Scale")
     await page.until("document.querySelector('tbody tr').innerText.includes('3/3')")
@@ -139,20 +147,97 @@ spec:
 async def test_api_errors_are_shown_next_to_the_action_that_failed(page: Page) -> None:
     await page.go_to_fragment("#/workloads")
     await page.click("button", "Create")
+    deployment = "apiVersion: apps/v1, kind: Deployment, metadata: {name: a}"
+    service = "{apiVersion: v1, kind: Service, metadata: {name: a}, spec: {ports: [{%s}]}}"
     for manifest, words in (
         ("just text", "An object has no kind"),
         ("kind: Pod\napiVersion: v9\n", 'no matches for kind "Pod" in version "v9"'),
         ("kind: Pod\napiVersion: v1\nmetadata: {name: X}", 'Pod "X" is invalid: '),
         ("kind: Namespace\napiVersion: v1\nmetadata: {name: default}", "already exists"),
+        (f"{{{deployment}, spec: {{replica: 3}}}}", 'unknown field "spec.replica"'),
+        (service % "targetport: 80", 'unknown field "spec.ports[0].targetport"'),
+        (service % "targetPort: 4294967376", "of type int32"),
+        ('{"kind": "Pod", "apiVersion": "v1", "spec": {}, "spec": {}}', 'duplicate field "spec"'),
+        ("{kind: Pod, apiVersion: v1", "A closing bracket is missing"),
+        ("{kind: List, items: []} {kind: Pod}", 'Expected a line "---"'),
     ):
         await page.type("#manifest", manifest)
         await page.click("dialog button", "Create")
         refusal = "document.querySelector('dialog .bad.notice')?.textContent"
         await page.until(f"{refusal}.includes({json.dumps(words)})")
+    await page.type("#manifest", " ")
     await page.click("dialog button", "Cancel")
     # The browser itself logs each 4xx response.
     assert all("Failed to load resource" in error for error in page.errors)
     page.errors.clear()
+
+
+# Whether the browser would ask before it closes the tab.
+ASKS = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))"
+
+
+async def reload_and_agree(page: Page) -> None:
+    """Reload a page that asks whether to leave it."""
+    reloading = asyncio.create_task(page.reload())
+    while not (await asyncio.wait([reloading], timeout=0.05))[0]:
+        with contextlib.suppress(AssertionError):  # while no question is open
+            await page.call("Page.handleJavaScriptDialog", accept=True)
+    await reloading
+
+
+async def test_a_manifest_is_kept_until_its_objects_exist(page: Page, cluster: Podwire) -> None:
+    secret = "{apiVersion: v1, kind: Secret, metadata: {name: kept}, stringData: {a: hunter2}}"
+    alias = (
+        "{apiVersion: v1, kind: Service, metadata: {name: alias},"
+        " spec: {type: ExternalName, externalName: 192.0.2.1}}"
+    )
+    manifest = f"{{apiVersion: v1, kind: Unknown}}\n---\n{secret}"
+    await page.go_to_fragment("#/workloads")
+    await page.click("button", "Create")
+    await page.type("#manifest", manifest)
+    await page.press("Escape")
+    await page.until("!document.querySelector('dialog')")
+    await page.go_to_fragment("#/pods")
+    await reload_and_agree(page)
+    await page.click("button", "Create")
+    assert await page.evaluate("document.querySelector('#manifest').value") == manifest
+    assert "hunter2" not in await page.evaluate("JSON.stringify(localStorage)")
+
+    # An object that fails does not stop the next, which a second attempt does not create again.
+    await page.click("dialog button", "Create")
+    await page.shows("Secret kept created", 'no matches for kind "Unknown"')
+    assert await page.evaluate(ASKS)
+    await page.type("#manifest", f"{alias}\n---\n{secret}")
+    await page.click("dialog button", "Create")
+    await page.shows("Warning: Service alias: spec.externalName: 192.0.2.1 is an IP address")
+    await page.click("dialog button", "Close")
+    assert not await page.evaluate(ASKS)
+    assert "hunter2" not in await page.evaluate("JSON.stringify(sessionStorage)")
+    cluster.kubectl("delete", "secret/kept", "service/alias")
+
+
+async def test_pages_show_what_diagnosis_finds(page: Page, cluster: Podwire) -> None:
+    def explains(text: str) -> str:
+        return f"document.querySelector('.explanations').innerText.includes({json.dumps(text)})"
+
+    nowhere = '--overrides={"spec": {"nodeSelector": {"disk": "none"}}}'
+    cluster.kubectl("run", "waiting", "--image=nginx", "--port=80", "--expose", nowhere)
+    await page.go_to_fragment("#/services/default/waiting")
+    await page.until(explains("Pod waiting cannot be scheduled: 0/3 nodes"))
+    await page.shows("No endpoints.")
+    cluster.kubectl("set", "selector", "service/waiting", "run=other")
+    await page.until(explains("run=other"))
+    await page.until(f"!{explains('cannot be scheduled')}")
+
+    alias = {"type": "ExternalName", "externalName": "kubernetes.default.svc.cluster.local"}
+    cluster.kubectl("patch", "service/waiting", "--type=merge", "-p", json.dumps({"spec": alias}))
+    await page.shows("DNS alias of", alias["externalName"])
+    await page.until("!/Cluster IP|Selector|Endpoints/.test(document.body.innerText)")
+    await page.go_to_fragment("#/pods/default/waiting")
+    await page.until(explains("cannot be scheduled"))
+    await page.click("a", "Show on the map")
+    await page.until("location.hash.includes('selected=pod%2Fdefault%2Fwaiting')")
+    cluster.kubectl("delete", "service/waiting", "pod/waiting")
 
 
 async def test_new_pods_appear_and_their_logs_are_followed(page: Page, cluster: Podwire) -> None:
@@ -281,7 +366,7 @@ async def test_machines_that_are_down_are_not_shown_as_healthy(
     await page.go_to_fragment("#/nodes")
     await page.shows("3 nodes, 1 not ready", "Hung")
     await page.go_to_fragment("#/nodes/node-2")
-    await page.shows("Machine state: Hung")
+    await page.shows("Machine state: Hung", "node-2 hangs")
     cluster.podwire("heal")
     cluster.podwire("exec", "laptop", "--", "true")
     await page.go_to_fragment("#/network")
@@ -323,7 +408,7 @@ def objects_of(text: str) -> list[list[str]]:
     for document in filter(None, yaml.safe_load_all(text)):
         for each in document["items"] if document["kind"] == "List" else [document]:
             of = each.get("metadata", {})
-            place = [of.get("namespace", ""), of.get("name", "")]
+            place = [of.get("namespace") or "", of.get("name", "")]
             found.append([each["apiVersion"], each["kind"], *place])
     return found
 
@@ -437,7 +522,7 @@ async def test_events_are_applied_as_in_python(page: Page) -> None:
         assert await call(page, "model/topology.js", "applyEvent", *arguments) == topology.to_json()
 
 
-# -- last, as it changes the page for good --------------------------------------------------------
+# -- last, as they change the page for good -------------------------------------------------------
 
 
 async def test_views_update_without_websockets(page: Page, address: str, cluster: Podwire) -> None:
@@ -447,3 +532,20 @@ async def test_views_update_without_websockets(page: Page, address: str, cluster
     await page.shows("10.3.0.1")
     cluster.kubectl("create", "service", "clusterip", "late", "--tcp=80")
     await page.shows("late")
+
+
+async def test_pages_state_only_facts_without_diagnosis(page: Page, cluster: Podwire) -> None:
+    cluster.kubectl("create", "service", "clusterip", "empty", "--tcp=80")
+    await page.evaluate("""{
+      window.WebSocket = class { constructor() { throw new Error(); } };
+      const original = fetch;
+      window.fetch = (url, options) => {
+        if (!String(url).includes("podwire/map")) return original(url, options);
+        window.wasRefused = true;
+        return Promise.resolve(new Response('{"message": "forbidden"}', { status: 403 }));
+      };
+    }""")
+    await page.go_to_fragment("#/services/default/empty")
+    await page.until("window.wasRefused")
+    await page.shows("app=empty", "No endpoints.")
+    assert await page.evaluate("document.querySelectorAll('.explanations *, .bad').length") == 0

@@ -1,6 +1,6 @@
-// What the dashboard changes in the cluster.
+// What the dashboard changes in the cluster.  Each change returns `{object, warnings}`.
 
-import { ApiError, request } from "./client.js";
+import { ApiError, request, write } from "./client.js";
 import { pathOf } from "./kinds.js";
 
 /** Deletes an object, but none that has taken its name meanwhile; throws ApiError. */
@@ -11,7 +11,7 @@ export function remove(kind, { namespace, name, uid }) {
     propagationPolicy: "Background",
     preconditions: { uid },
   };
-  return request("DELETE", pathOf(kind, namespace, name), {
+  return write("DELETE", pathOf(kind, namespace, name), {
     body: JSON.stringify(options),
     type: "application/json",
   });
@@ -19,7 +19,7 @@ export function remove(kind, { namespace, name, uid }) {
 
 /** Sets the number of pods of a workload; throws ApiError. */
 export function scale(kind, { namespace, name }, replicas) {
-  return request("PATCH", pathOf(kind, namespace, name, "scale"), {
+  return write("PATCH", pathOf(kind, namespace, name, "scale"), {
     body: JSON.stringify({ spec: { replicas } }),
     type: "application/merge-patch+json",
   });
@@ -47,8 +47,7 @@ export async function create(object, namespace) {
     );
   }
   const kind = { group, version, plural: found.name, namespaced: found.namespaced };
-  return request("POST", pathOf(kind, object.namespace || namespace), {
-    body: object.text,
-    type: object.type,
-  });
+  // By default, the server drops a misspelled field and creates the rest; kubectl forbids that too.
+  const path = `${pathOf(kind, object.namespace || namespace)}?fieldValidation=Strict`;
+  return write("POST", path, { body: object.text, type: object.type });
 }

@@ -61,12 +61,30 @@ export async function send(method, path, { body, type, signal, accept = "applica
 
 /** The object that a request returns; throws ApiError. */
 export async function request(method, path, options) {
+  return objectOf(await send(method, path, options));
+}
+
+/** The object that a change returns, and the server's warnings about it; throws ApiError. */
+export async function write(method, path, options) {
   const response = await send(method, path, options);
+  return { object: await objectOf(response), warnings: warningsOf(response) };
+}
+
+async function objectOf(response) {
   try {
     return await response.json();
   } catch {
     throw brokenOff();
   }
+}
+
+/** The texts of the headers `Warning: 299 - "text"`. */
+function warningsOf(response) {
+  // A browser joins the headers with commas, and takes each byte of their UTF-8 for a character.
+  const joined = response.headers.get("Warning") ?? "";
+  const text = new TextDecoder().decode(Uint8Array.from(joined, (each) => each.charCodeAt(0)));
+  const found = text.matchAll(/299 \S+ "((?:[^"\\]|\\.)*)"/g);
+  return [...found].map(([, quoted]) => quoted.replace(/\\(.)/g, "$1"));
 }
 
 /** Whether the server rejects this page's token, or its lack of one. */

@@ -1,6 +1,6 @@
 // Services: their addresses, and which endpoints are ready.
 
-import { identity, labelsOf } from "./labels.js";
+import { identity, labelsOf, selectorText } from "./labels.js";
 
 /** The row of a Service; `slices` are all EndpointSlices of its namespace or of the cluster. */
 export function serviceRow(service, slices) {
@@ -12,12 +12,8 @@ export function serviceRow(service, slices) {
   return {
     ...identity(service),
     type: spec.type,
-    clusterIP:
-      spec.type === "ExternalName"
-        ? spec.externalName
-        : spec.clusterIP === "None"
-          ? "headless"
-          : (spec.clusterIP ?? ""),
+    externalName: isAlias(service) ? spec.externalName : "",
+    clusterIP: spec.clusterIP === "None" ? "headless" : (spec.clusterIP ?? ""),
     secondaryIPs: spec.clusterIPs?.slice(1) ?? [],
     external: [
       ...(spec.externalIPs ?? []),
@@ -28,9 +24,16 @@ export function serviceRow(service, slices) {
       .filter(({ nodePort }) => nodePort)
       .map(({ nodePort, protocol = "TCP" }) => ({ nodePort, protocol })),
     endpoints: { ready, others: count(endpoints) - ready },
-    selector: labelsOf(spec.selector),
+    selector: isAlias(service) ? [] : labelsOf(spec.selector),
   };
 }
+
+/** Whether a Service is only another name in DNS, which has no address and selects no pods. */
+export const isAlias = ({ spec }) => spec.type === "ExternalName";
+
+/** The selector of a Service's pods as text; "" if it has none. */
+export const podSelector = (service) =>
+  isAlias(service) ? "" : selectorText({ matchLabels: service.spec.selector ?? {} });
 
 function portText({ name, port, targetPort, protocol = "TCP" }) {
   const target = targetPort && targetPort !== port ? ` → ${targetPort}` : "";

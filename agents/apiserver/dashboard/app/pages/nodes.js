@@ -3,6 +3,7 @@
 import { follow } from "../api/collections.js";
 import { ALL, NODES, PODS, pathOf, pathOfSome } from "../api/kinds.js";
 import { TOPOLOGY } from "../api/topology.js";
+import { keyOf } from "../model/findings.js";
 import { byName } from "../model/labels.js";
 import { countPods, nodeRow } from "../model/nodes.js";
 import { podRow } from "../model/pods.js";
@@ -132,6 +133,7 @@ function node(name, signal) {
         Age: since(row.since),
       }),
     trouble: (row) => row.status.why,
+    mapKey: keyOf("machine", { name }),
     onChange: (object) =>
       conditions.update(
         (object.status.conditions ?? []).map((each) => ({ ...each, key: each.type })),

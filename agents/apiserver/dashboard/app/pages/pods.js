@@ -1,6 +1,6 @@
 // Pods, and the view of one.
 
-import { PODS, pathOf } from "../api/kinds.js";
+import { PODS, pathOf, pathOfSome } from "../api/kinds.js";
 import { byName } from "../model/labels.js";
 import { containerRows, madeBy, podRow } from "../model/pods.js";
 import { counted } from "../model/text.js";
@@ -126,6 +126,7 @@ function pod(namespace, name, signal) {
         Age: since(row.since),
       }),
     trouble: (row) => row.status.why,
+    podsOf: () => pathOfSome(PODS, namespace, { fieldSelector: `metadata.name=${name}` }),
     onChange: (object) => containers.update(containerRows(object)),
     more: () => [
       h("h2", {}, "Containers"),

@@ -1,12 +1,15 @@
 // Services, and the view of one with its endpoints.
 
-import { ENDPOINT_SLICES, NODES, SERVICES, pathOf, pathOfSome } from "../api/kinds.js";
+import { ENDPOINT_SLICES, NODES, PODS, SERVICES, pathOf, pathOfSome } from "../api/kinds.js";
+import { keyOf } from "../model/findings.js";
 import { byName } from "../model/labels.js";
 import { nodeRow } from "../model/nodes.js";
 import {
   endpointRows,
   hasOpenPorts,
   hostAddresses,
+  isAlias,
+  podSelector,
   serviceRow,
   slicesByService,
 } from "../model/services.js";
@@ -29,8 +32,8 @@ const columns = [
   { title: "Type", value: (row) => row.type, order: (row) => row.type, width: "8em" },
   {
     title: "Address",
-    value: (row) => [row.clusterIP, row.secondaryIPs, row.external],
-    order: (row) => row.clusterIP,
+    value: (row) => [row.clusterIP || row.externalName, row.secondaryIPs, row.external],
+    order: (row) => row.clusterIP || row.externalName,
     kind: "address",
     width: "13.8em",
     draw: ([own, secondary, external]) => [
@@ -50,9 +53,9 @@ const columns = [
   },
   {
     title: "Endpoints",
-    value: (row) => row.endpoints,
+    value: (row) => [row.endpoints, row.externalName],
     order: (row) => row.endpoints.ready,
-    draw: endpointsMark,
+    draw: ([endpoints, externalName]) => (externalName ? "DNS alias" : endpointsMark(endpoints)),
   },
   {
     title: "Age",
@@ -126,6 +129,19 @@ function service(namespace, name, signal) {
   const slices = pathOfSome(ENDPOINT_SLICES, namespace, {
     labelSelector: `kubernetes.io/service-name=${name}`,
   });
+  const endpoints = h(
+    "div",
+    {},
+    h("h2", {}, "Endpoints"),
+    liveTable({
+      caption: "Endpoints",
+      paths: [slices],
+      rows: endpointRows,
+      columns: endpointColumns,
+      empty: "No endpoints.",
+      signal,
+    }).element,
+  );
   return details({
     kind: SERVICES,
     namespace,
@@ -138,22 +154,23 @@ function service(namespace, name, signal) {
       factsOf({
         Type: row.type,
         "Cluster IP": row.clusterIP && linesOf([row.clusterIP, ...row.secondaryIPs]),
+        "DNS alias of": row.externalName,
         "External IP": linesOf(row.external),
         Ports: linesOf(row.ports),
         "Node port": linesOf(row.nodePorts.map(nodePortText)),
         Selector: tags(row.selector),
         Age: since(row.since),
       }),
+    mapKey: keyOf("service", { namespace, name }),
+    podsOf: (object) => {
+      const labelSelector = podSelector(object);
+      return labelSelector && pathOfSome(PODS, namespace, { labelSelector });
+    },
+    onChange: (object) => {
+      endpoints.hidden = isAlias(object);
+    },
     more: (object) => [
-      h("h2", {}, "Endpoints"),
-      liveTable({
-        caption: "Endpoints",
-        paths: [slices],
-        rows: endpointRows,
-        columns: endpointColumns,
-        empty: "No endpoints: no pod matches the selector.",
-        signal,
-      }).element,
+      endpoints,
       reachable(object, signal),
       eventsOf(SERVICES, namespace, name, signal),
     ],

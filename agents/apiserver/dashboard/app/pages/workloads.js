@@ -71,6 +71,10 @@ export function workloads([plural, namespace, name], signal) {
 
 function workload(kind, namespace, name, signal) {
   if (!kind || !name) return undefined;
+  const podsOf = (object) => {
+    const labelSelector = podSelector(kind.kind, object);
+    return labelSelector && pathOfSome(PODS, namespace, { labelSelector });
+  };
   return details({
     kind,
     namespace,
@@ -91,12 +95,13 @@ function workload(kind, namespace, name, signal) {
         Age: since(row.since),
       }),
     trouble: (row) => row.trouble,
+    podsOf,
     more: (object) => [
-      podSelector(kind.kind, object) && h("h2", {}, "Pods"),
-      podSelector(kind.kind, object) &&
+      podsOf(object) && h("h2", {}, "Pods"),
+      podsOf(object) &&
         liveTable({
           caption: "Pods",
-          paths: [pathOfSome(PODS, namespace, { labelSelector: podSelector(kind.kind, object) })],
+          paths: [podsOf(object)],
           rows: (pods) => pods.map(podRow).sort(byName),
           columns: podColumns,
           empty: "No pods.",

@@ -5,6 +5,7 @@ import { ALL, EVENTS, pathOfSome } from "../api/kinds.js";
 import { eventRows } from "../model/events.js";
 import { h } from "./elements.js";
 import { eventColumns } from "./events.js";
+import { liveFindings } from "./findings.js";
 import { liveTable, soon } from "./listing.js";
 import { notice } from "./marks.js";
 
@@ -20,6 +21,7 @@ export function factsOf(facts) {
  *
  * `row(object)` is its row in tables; `facts(row, object)` and `trouble(row)` are drawn at each
  * change.  `more(object)` follows below, made once, and `onChange(object)` keeps it up to date.
+ * Diagnosis explains what is wrong with `mapKey`, and with the pods at the path `podsOf(object)`.
  *
  * @param {object} options
  * @param {{kind: string, plural: string}} options.kind
@@ -30,6 +32,8 @@ export function factsOf(facts) {
  * @param {(row: () => any, onGone?: () => void) => any} [options.actions]
  * @param {(row: any, object: any) => Node[]} options.facts
  * @param {(row: any) => string} [options.trouble]
+ * @param {string} [options.mapKey]
+ * @param {(object: any) => string} [options.podsOf]
  * @param {(object: any) => void} [options.onChange]
  * @param {(object: any) => any} options.more
  */
@@ -42,6 +46,8 @@ export function details({
   actions = () => [],
   facts,
   trouble = () => "",
+  mapKey = "",
+  podsOf = () => "",
   onChange = () => {},
   more,
 }) {
@@ -50,6 +56,7 @@ export function details({
   const buttons = h("div", { class: "buttons" });
   const list = h("dl");
   const below = h("div");
+  const findings = liveFindings(mapKey, signal);
   let shown = null;
   const draw = () => {
     const object = [...found.objects.values()][0];
@@ -65,11 +72,12 @@ export function details({
     if (message.textContent !== text) {
       message.replaceChildren(text && notice(text, object || refusal ? "bad" : "idle"));
     }
-    buttons.hidden = !object;
+    buttons.hidden = findings.element.hidden = !object;
     if (!object || object === shown) return;
     const isFirst = !shown;
     shown = object;
     list.replaceChildren(...facts(row(object), object));
+    findings.includePods(podsOf(object));
     onChange(object);
     if (isFirst) {
       buttons.replaceChildren(...[actions(() => row(shown))].flat().filter(Boolean));
@@ -85,7 +93,8 @@ export function details({
     name,
     namespace !== ALL && h("span", { class: "soft namespace" }, namespace),
   );
-  return h("section", {}, h("header", { class: "page" }, title, buttons), message, list, below);
+  const header = h("header", { class: "page" }, title, buttons);
+  return h("section", {}, header, message, findings.element, list, below);
 }
 
 /** A heading and the events about an object. */

@@ -2,17 +2,25 @@
 
 import { remove, scale } from "../api/changes.js";
 import { h } from "./elements.js";
-import { notice } from "./marks.js";
+import { notice, warningMark } from "./marks.js";
 
 /**
  * Opens a dialog with a form; `act` does its work, and the dialog stays open if that throws.
  *
+ * `act` returns the API server's warnings; if there are any, the dialog stays open to show them.
  * `level` is "bad" for what cannot be undone.
  */
 export function openDialog({ title, content, verb, level = "", act }) {
   const refusal = h("div", { "aria-live": "assertive" });
   const submit = h("button", { type: "submit", class: `main ${level}` }, verb);
   const cancel = h("button", { type: "button", onclick: () => dialog.close() }, "Cancel");
+  const showWarnings = (warnings) => {
+    refusal.replaceChildren(...warnings.map(warningMark));
+    for (const field of form.querySelectorAll("input, textarea")) field.disabled = true;
+    submit.remove();
+    cancel.textContent = "Close";
+    cancel.focus();
+  };
   const form = h(
     "form",
     {
@@ -21,8 +29,9 @@ export function openDialog({ title, content, verb, level = "", act }) {
         submit.disabled = true;
         refusal.replaceChildren();
         try {
-          await act();
-          dialog.close();
+          const warnings = await act();
+          if (warnings.length) showWarnings(warnings);
+          else dialog.close();
         } catch (error) {
           refusal.replaceChildren(notice(error.message, "bad"));
           submit.disabled = false;
@@ -53,8 +62,9 @@ export function askToDelete(kind, object, { consequence = "", onDone = () => {} 
     verb: "Delete",
     level: "bad",
     act: async () => {
-      await remove(kind, object);
+      const { warnings } = await remove(kind, object);
       onDone();
+      return warnings;
     },
   })
     .querySelector("footer button")
@@ -75,7 +85,7 @@ export function askForScale(kind, object) {
     title: `Scale ${kind.kind} ${object.name}`,
     content: h("p", {}, h("label", { for: "replicas" }, "Pods"), input),
     verb: "Scale",
-    act: () => scale(kind, object, input.valueAsNumber),
+    act: async () => (await scale(kind, object, input.valueAsNumber)).warnings,
   });
   input.select();
 }

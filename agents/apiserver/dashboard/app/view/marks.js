@@ -39,3 +39,6 @@ export const rowLink = (text, name, href) =>
 /** A message in the place of something that cannot be shown. */
 export const notice = (text, level = "idle") =>
   h("p", { class: `notice ${level}`, role: level === "bad" ? "alert" : null }, text);
+
+/** A warning of the API server. */
+export const warningMark = (text) => notice(`Warning: ${text}`, "warning");
