@@ -201,6 +201,8 @@ class Container:
     is_frozen: bool = field(init=False, default=False)
     # Its exit code if it is killed; a program outside the node reports its own.
     killed_code: int = field(init=False, default=EXIT_KILLED)
+    # It is in the PID namespace of its sandbox, which only a real program can be.
+    shares_processes: bool = field(init=False, default=False)
     # Its programs have real terminals, which echo and edit themselves.
     has_terminals: ClassVar[bool] = False
 

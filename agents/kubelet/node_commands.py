@@ -42,6 +42,6 @@ def container_commands(kubelet: Kubelet | None, behavior: KubeletBehavior) -> di
     client = crictl if behavior.runtime_cli == "crictl" else docker
     return {
         "nsenter": Command(nsenter, usage=""),
-        "lsns": Command(lsns, usage="lsns [-lnu] [-t net] [-p PID] [-o COLUMNS]"),
+        "lsns": Command(lsns, usage="lsns [-lnu] [-t TYPE] [-p PID] [-o COLUMNS]"),
         behavior.runtime_cli: Command(client, usage=""),
     }

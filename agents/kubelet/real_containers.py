@@ -256,6 +256,7 @@ class RealContainer(Container):
         self._streams: Streams | None = None
         # Numbers of its processes on this machine: the program's, and those of running commands.
         self._processes: dict[int, None] = {}
+        self.shares_processes = shares_processes
         # Whose PID namespace it has, see ``runner.py``; and its own mount namespace.
         self._pid_namespace: str | int = "shared" if shares_processes else "own"
         self._mounts = 0

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.kubelet.config import KubeletConfig
 from podwire.agents.message_parsers import cluster_parsers
-from podwire.agents.node_base.core.annotations import network_annotations
+from podwire.agents.node_base.core.annotations import CLUSTER_CIDR, network_annotations
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -41,8 +41,11 @@ def kubelet_config(
 ) -> KubeletConfig:
     """Derive the kubelet's settings from the node's; ``KubeletConfig`` describes the functions."""
 
-    def with_network() -> Mapping[str, str]:
-        return {**pods.annotations(), **annotations()}
+    cluster_cidr = ",".join(map(str, config.pod_network.pod_cidrs))
+
+    def all_annotations() -> Mapping[str, str]:
+        of_network = pods.annotations() if config.era.network_annotates_nodes else {}
+        return {**of_network, **annotations(), CLUSTER_CIDR: cluster_cidr}
 
     return KubeletConfig(
         node_name=config.kubernetes_name,
@@ -74,7 +77,7 @@ def kubelet_config(
         network_up=pods.network_up,
         expects_network=config.installs_network,
         until_reachable=until_reachable,
-        annotations=with_network if config.era.network_annotates_nodes else annotations,
+        annotations=all_annotations,
         on_host_ports=on_host_ports,
         on_pods_changed=faults.pods_changed,
         before_containers=faults.until_announced,

@@ -1,16 +1,15 @@
-"""lsns: lists the network namespaces of a node and its pods."""
+"""lsns: lists the namespaces of a node and its pods."""
 
 from __future__ import annotations
 
-import zlib
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.shell.context import whole_number
 from podwire.emulator.userland.shell.options import Syntax
 
 if TYPE_CHECKING:
-    from podwire.agents.kubelet.docker.runtime import Runtime
+    from podwire.agents.kubelet.docker.runtime import Found, Runtime
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.userland.shell.context import ShellContext
 
@@ -23,16 +22,30 @@ _COLUMNS: Final = ("NS", "TYPE", "NPROCS", "PID", "USER", "NETNSID", "NSFS", "CO
 # Only "-t net" shows these by default.
 _NET_COLUMNS: Final = ("NETNSID", "NSFS")
 _RIGHT_ALIGNED: Final = ("NS", "NPROCS", "PID", "NETNSID")
-# Linux numbers namespaces from here to the end of 32 bits.
-_FIRST_INODE: Final = 0xF0000000
+# In the order of the numbers of Linux's initial namespaces, which start at _FIRST_INODE.
+_TYPES: Final = ("mnt", "net", "time", "cgroup", "pid", "user", "uts", "ipc")
+_FIRST_INODE: Final = 4026531832
+_INIT: Final = 1
+
+
+class _Namespace(NamedTuple):
+    """A namespace, named by the ID of the process for which it was created."""
+
+    creator: int
+    type: str
+
+    @property
+    def inode(self) -> int:
+        return _FIRST_INODE + (self.creator - _INIT) * len(_TYPES) + _TYPES.index(self.type)
 
 
 def lsns(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
     """Print each namespace that has a process; a container counts as one."""
     args = _SYNTAX.parse(argv)
-    if (kind := args.value("t", "net")) != "net":
-        raise UsageError(f"the namespace type '{kind}' is not emulated; only net is")
-    columns = [each for each in _COLUMNS if args.value("t") or each not in _NET_COLUMNS]
+    types = args.values("t") or _TYPES
+    if unknown := [each for each in types if each not in _TYPES]:
+        raise UsageError(f"unknown namespace type: {unknown[0]}")
+    columns = [each for each in _COLUMNS if {*types} == {"net"} or each not in _NET_COLUMNS]
     if chosen := args.value("o"):
         columns = chosen.upper().split(",")
     if unknown := [each for each in columns if each not in _COLUMNS]:
@@ -40,10 +53,14 @@ def lsns(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
     task = args.value("p", "")
     if task and whole_number(task) is None:
         raise UsageError(f"invalid PID argument: '{task}'")
+    containers = {each.record.pid: each for each in runtime.containers()}
     rows = [] if "n" in args.flags else [{each: each for each in columns}]
-    for ns, commands in _commands(runtime, ctx).items():
-        if not task or whole_number(task) in commands:
-            rows.append(_row(ctx.kernel.root, ns, commands))
+    members = _members(ctx, containers)
+    for namespace in sorted(members, key=lambda each: each.inode):
+        commands = members[namespace]
+        if namespace.type in types and (not task or whole_number(task) in commands):
+            creator = containers.get(namespace.creator)
+            rows.append(_row(namespace, commands, ctx.kernel.root, creator))
     widths = {each: max((len(row[each]) for row in rows), default=0) for each in columns}
     for row in rows:
         cells = (
@@ -54,29 +71,48 @@ def lsns(runtime: Runtime, ctx: ShellContext, argv: list[str]) -> int:
     return 0
 
 
-def _commands(runtime: Runtime, ctx: ShellContext) -> dict[NetNs, dict[int, str]]:
+def _members(ctx: ShellContext, containers: dict[int, Found]) -> dict[_Namespace, dict[int, str]]:
     """Return the command lines in each namespace, by process ID."""
-    of_pid = {
-        each.record.pid: each.worker.sandbox.ns
-        for each in runtime.containers()
-        if each.worker.sandbox is not None
-    }
-    found = {ctx.kernel.root: {1: "/sbin/init"}}
+    commands = {_INIT: "/sbin/init"}
     for table in (ctx.processes.programs, ctx.processes.running):
-        for pid, process in table.items():
-            found.setdefault(of_pid.get(pid, ctx.kernel.root), {})[pid] = process.command
-    return found
+        commands |= {pid: process.command for pid, process in table.items()}
+    members: dict[_Namespace, dict[int, str]] = {}
+    for pid, command in commands.items():
+        creators = _creators(containers[pid]) if pid in containers else {}
+        for each in _TYPES:
+            members.setdefault(_Namespace(creators.get(each, _INIT), each), {})[pid] = command
+    return members
 
 
-def _row(root: NetNs, ns: NetNs, commands: dict[int, str]) -> dict[str, str]:
+def _creators(found: Found) -> dict[str, int]:
+    """Return the creator of each namespace of a container that is not the node's, by its type."""
+    sandbox, pod, pid = found.worker.sandbox, found.worker.pod, found.record.pid
+    if sandbox is None:
+        return {}
+    creators = {"mnt": pid, "pid": pid, "ipc": sandbox.pid}
+    if not pod.host_network:
+        creators |= {"net": sandbox.pid, "uts": sandbox.pid}
+    if found.container is not None:  # not the pause process
+        creators["cgroup"] = pid
+        if found.container.shares_processes:
+            creators["pid"] = sandbox.pid
+    return creators
+
+
+def _row(
+    namespace: _Namespace, commands: dict[int, str], root: NetNs, creator: Found | None
+) -> dict[str, str]:
     pid = min(commands)
-    return {
-        "NS": str(_FIRST_INODE | zlib.crc32(ns.name.encode())),
-        "TYPE": "net",
+    row = {
+        "NS": str(namespace.inode),
+        "TYPE": namespace.type,
         "NPROCS": str(len(commands)),
         "PID": str(pid),
         "USER": "root",
-        "NETNSID": "unassigned" if ns is root else str(root.netnsid(ns)),
-        "NSFS": "" if ns is root else f"/run/netns/{ns.name}",
+        "NETNSID": "unassigned" if namespace.type == "net" else "",
+        "NSFS": "",
         "COMMAND": commands[pid],
     }
+    if namespace.type == "net" and creator is not None and (sandbox := creator.worker.sandbox):
+        row |= {"NETNSID": str(root.netnsid(sandbox.ns)), "NSFS": f"/run/netns/{sandbox.ns.name}"}
+    return row

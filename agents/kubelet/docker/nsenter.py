@@ -63,10 +63,7 @@ def _enter(
     file = _NAMESPACE_FILE.fullmatch(ctx.path(path))
     pid = int(file["pid"] or 0) if file else 0
     found = runtime.by_pid(pid)
-    is_named = file is not None and file["name"] in ctx.kernel.netns_names()[1:]
-    if not (is_named or found or pid == 1 or ctx.processes.has(pid)) and (
-        not ctx.files.exists(ctx.path(path))
-    ):
+    if not (found or pid == 1 or ctx.processes.has(pid) or ctx.files.exists(ctx.path(path))):
         raise UsageError(f"cannot open {path}: No such file or directory")
     if file is None or (file["kind"] or "net") != kind:
         raise UsageError(f"reassociate to namespace 'ns/{kind}' failed: Invalid argument")

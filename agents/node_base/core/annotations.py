@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 # {"172.17.4.201": {"fault": "node-0 ↔ node-1 is cut …", "loss": 100, "via": "172.17.4.203"}}.
 # ``loss`` is in percent, ``via`` is the first relay.
 LINKS: Final = "podwire.dev/links"
+# Courses search the output of ``kubectl cluster-info dump`` for "cluster-cidr".  With kubeadm, that
+# finds a flag of the controller manager's pod; here there is none, but every dump has the Nodes.
+CLUSTER_CIDR: Final = "podwire.dev/cluster-cidr"
 # All annotations of an object may have 256 KiB.  A fault's description names all of its machines,
 # and is repeated for each link, so both its length and the number of links are limited.
 MAX_FAULT_TEXT: Final = 160

@@ -54,6 +54,7 @@ IMAGES: Final = (
     "demos.hpa_example",
     "http_echo",
     "httpd",
+    "tools.iperf3",
     "kube_webhook_certgen",
     "tools.kubectl",
     "demos.kubernetes_bootcamp",

@@ -1,4 +1,7 @@
-"""Adds a network namespace's /proc/net, /proc/sys and /sys/class/net, and /dev/fd, to files."""
+"""Adds a network namespace's /proc/net, /proc/sys and /sys/class/net, and /dev/fd, to files.
+
+A node also gets /run/netns.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base import linux
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.userland.permissions import DEFAULT_UMASK, WRITE
+from podwire.emulator.userland.shell.disk_files import DiskFiles
 from podwire.emulator.userland.shell.files import MemoryFiles, normalize
 from podwire.emulator.userland.shell.proc_sys import ProcSys, sysctl_name
 
@@ -35,6 +39,9 @@ _PARENTS: Final = {
     "/sys/devices": ("virtual",),
     "/sys/devices/virtual": ("net",),
 }
+# On a node, both names of the directory that has a file for each network namespace.
+_NETNS: Final = ("/run/netns/", "/var/run/netns/")
+_NODE_PARENTS: Final = {**_PARENTS, "/run": ("netns",), "/var/run": ("netns",)}
 # As in bash, process substitutions count down from the first; the shell uses those below 10.
 _DESCRIPTORS: Final = range(63, 9, -1)
 # The new read-only files that one command can keep writing to; commands have few open at a time.
@@ -137,6 +144,7 @@ class NetFiles:
     ) -> None:
         self.below = below
         self.ns = ns
+        self._is_node = isinstance(below, DiskFiles)
         # The output of process substitutions, by path.
         self.descriptors: dict[str, bytes] = {}
         self.umask = DEFAULT_UMASK
@@ -158,7 +166,19 @@ class NetFiles:
             name in _PARENTS and not self.below.is_dir(name)
         ):
             return self._snapshot(name)
+        if self._is_node and f"{name}/".startswith(_NETNS):
+            return self._namespace_files()
         return self.below
+
+    def _namespace_files(self) -> MemoryFiles:
+        """Build a file for each namespace that ``ip netns`` lists; none can be read."""
+        _root, *names = self.ns.kernel.netns_names()
+        paths = (directory + name for directory in _NETNS for name in names)
+        generated = {path: partial(_content, path, None) for path in paths}
+        directories = map(normalize, _NETNS)
+        files = MemoryFiles(self._clock, generated=generated, directories=directories, writable=())
+        files.mode = 0o444
+        return files
 
     def _snapshot(self, name: str) -> MemoryFiles:
         """Build the files around one path: a node may have hundreds of devices."""
@@ -186,7 +206,7 @@ class NetFiles:
     def listdir(self, path: str) -> list[str]:
         """The names in a directory, sorted."""
         names = self._at(path).listdir(path)
-        added = _PARENTS.get(normalize(path))
+        added = (_NODE_PARENTS if self._is_node else _PARENTS).get(normalize(path))
         return names if added is None else sorted({*names, *added})
 
     def size(self, path: str) -> int:

@@ -75,6 +75,11 @@ SERVICES: Final[dict[int, str]] = {
     6379: "redis",
     8080: "http-alt",
 }
+# The protocols of those that are not registered for TCP alone.
+SERVICE_PROTOCOLS: Final[dict[int, tuple[str, ...]]] = {
+    **dict.fromkeys((53, 161, 389, 443), ("tcp", "udp")),
+    **dict.fromkeys((67, 68, 69, 123), ("udp",)),
+}
 # Lines in which quotes are around whole words, as in nearly all; and their words.
 _WHOLE_WORDS: Final = re.compile(
     r"""(?: [^"\\]++ | (?<! [^ \t\n]) " [^"\\]*+ " (?! [^ \t\n]) )*+""", re.VERBOSE

@@ -69,10 +69,11 @@ async def run_kubectl(
     for option in unused_flags(name[0], args, is_current=release.is_current):
         ctx.err(f"Warning: --{option} has no effect here in Podwire's built-in kubectl\n")
     session = Session(ctx, release, name, args, download=download, host=host)
+    status = verb.error_code
     try:
         if "template" in verb.options:
             output_format(session)  # rejects an unknown format before anything is changed
-        return await verb.run(session)
+        status = await verb.run(session)
     except UsageError as error:
         ctx.err(f"error: {error}\n")
     except ApiError as error:
@@ -81,7 +82,9 @@ async def run_kubectl(
         ctx.err(describe_silence(error, session.config.server))
     finally:
         await session.close()
-    return verb.error_code
+    for skipped in session.skipped:
+        ctx.err(f"error: {skipped}\n")
+    return verb.error_code if session.skipped else status
 
 
 COMMAND: Final = Command(

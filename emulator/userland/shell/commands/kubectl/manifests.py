@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.manifests.collector import Collector
 from podwire.emulator.kube.manifests.decoding import SUFFIXES
-from podwire.emulator.userland.shell.commands.kubectl.core.kinds import of_object
+from podwire.emulator.userland.shell.commands.kubectl.core.kinds import UnknownKindError, of_object
 from podwire.emulator.userland.shell.http import (
     BadReplyError,
     EmptyReplyError,
@@ -38,12 +38,17 @@ _WITHOUT_DOWNLOAD: Final = (
 
 
 async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
-    """Each object with its kind and the name of its file; raises UsageError."""
+    """Each object with its kind and the name of its file; raises UsageError.
+
+    As in kubectl, an object of an unknown kind does not stop the others: its error is added to
+    ``kube.skipped``, and fails the command at its end.
+    """
     if kube.args.text("selector") and kube.verb != "expose":
         raise UsageError("--selector with --filename is not emulated; use only one of them")
     kinds = await kube.kinds()
     collector = new_collector(kube)
     found = []
+    kube.skipped.clear()
     for name in kube.args.all("filename"):
         async for file, data in _contents(kube, name):
             try:
@@ -51,13 +56,19 @@ async def read_objects(kube: Session) -> list[tuple[Kind, Object, str]]:
             except UsageError as error:
                 raise UsageError(f"error parsing {error}") from None
             for obj in objects:
-                kind = of_object(kinds, obj, file)
+                try:
+                    kind = of_object(kinds, obj, file)
+                except UnknownKindError as error:
+                    kube.skipped.append(error)
+                    continue
                 obj["metadata"] = obj.get("metadata") or {}  # a review needs none
                 if kind.resource.namespaced and not kube.args.on("local"):
                     _set_namespace(kube, obj)
                 found.append((kind, obj, file))
     if not found:
-        raise UsageError("no objects passed to " + kube.verb)
+        raise (
+            kube.skipped.pop(0) if kube.skipped else UsageError(f"no objects passed to {kube.verb}")
+        )
     return found
 
 

@@ -67,6 +67,8 @@ class Session:
         # A command in a pod has written something.
         self.has_output = False
         self.has_printed_object = False
+        # Why objects of the manifests were left out.
+        self.skipped: list[UsageError] = []
         self._config: KubeConfig | None = None
         self._client: RestClient | None = None
         self._kinds: list[Kind] = []

@@ -434,6 +434,6 @@ COMMAND: Final = Command(
     iperf3,
     usage="iperf3 -s [-1] | -c HOST [-Ru] [-t SECONDS] [-P STREAMS] [-b RATE] [-l BYTES] "
     "[-p PORT] [-i SECONDS]",
-    in_images=("netshoot", "network-multitool"),
+    in_images=("netshoot", "network-multitool", "iperf3"),
     interruptible=True,
 )

@@ -13,6 +13,10 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
+class UnknownKindError(UsageError):
+    """A manifest's object is of a kind that the server does not serve."""
+
+
 class Kind(NamedTuple):
     """A kind with the other names that people use for it."""
 
@@ -105,10 +109,10 @@ def of_object(kinds: Iterable[Kind], obj: Mapping[str, Any], where: str) -> Kind
             if (own := version.rpartition("/")[2]) in kind.other_versions:
                 return kind._replace(resource=kind.resource._replace(version=own))
             return kind
-    raise UsageError(
+    raise UnknownKindError(
         f'resource mapping not found for name: "{(obj.get("metadata") or {}).get("name", "")}" '
         f'namespace: "{(obj.get("metadata") or {}).get("namespace", "")}" from "{where}": no '
-        f'matches for kind "{name}" in version "{version}"'
+        f'matches for kind "{name}" in version "{version}"\nensure CRDs are installed first'
     )
 
 
