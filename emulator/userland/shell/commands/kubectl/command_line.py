@@ -69,7 +69,8 @@ def read_command_line(words: Sequence[str]) -> CommandLine | None:
     if name not in table.WITH_COMMAND:
         args = args._replace(words=[*args.words, *(args.rest or ())], rest=None)
     if args.words and name in table.WITHOUT_OPERANDS and not args.on("help"):
-        raise CommandLineError(f"'kubectl {name} {args.words[0]}' is not emulated", verb)
+        command = " ".join((*names, args.words[0]))
+        raise CommandLineError(f"'kubectl {command}' is not emulated", verb)
     return CommandLine(tuple(names), verb, args)
 
 
