@@ -20,8 +20,10 @@ from podwire.emulator.net.faults import LinkFault, ProcessFault
 
 if TYPE_CHECKING:
     import argparse
+    from collections.abc import Sequence
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
+    from podwire.emulator.net.faults import Fault
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -39,6 +41,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="NAME[,NAME…]",
         nargs="?",
         help="restore only the links between the first side and this one",
+    )
+    parser.add_argument(
+        "--only",
+        metavar="FAULT",
+        help="end only the fault with this description, such as 'node-0/kube-proxy is down'",
     )
 
 
@@ -58,6 +65,8 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
             print(warning, file=sys.stderr)
     if args.machines is not None:
         faults = injector.select(args.machines, args.others, args.namespace)
+    if args.only is not None:
+        faults = (_described(args.only, faults),)
     names = {
         each: each.machine for each in active if isinstance(each, ProcessFault) and not each.program
     }
@@ -93,9 +102,18 @@ async def execute(args: argparse.Namespace, cluster: RunningCluster) -> int:
                 print(f"healed: {fault.place if isinstance(fault, ProcessFault) else fault}")
     if any(fault not in names for fault in faults):
         await warn_about_lost(cluster, status)
-    if args.machines is None:
+    if args.machines is None and args.only is None:
         await _heal_leftovers(after)
     return 0
+
+
+def _described(description: str, faults: Sequence[Fault]) -> Fault:
+    """Return the first fault with this description; raises UsageError."""
+    for fault in faults:
+        if str(fault) == description:
+            return fault
+    choices = ", ".join(repr(str(fault)) for fault in faults) or "none"
+    raise UsageError(f"heal: --only: {description!r} is not an active fault (available: {choices})")
 
 
 async def _heal_leftovers(status: ClusterStatus) -> bool:

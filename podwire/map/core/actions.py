@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Final
 
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.fault_kinds import KINDS
-from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault
+from podwire.emulator.net.faults import MACHINE, LinkFault, ProcessFault, machine_links
+from podwire.emulator.net.faults import machine as endpoint
 from podwire.map.core.scene.fabric.tiers import neighbors
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Iterable, Mapping
 
     from podwire.emulator.net.faults import Fault
     from podwire.emulator.net.topology import Machine, Topology
@@ -37,7 +39,8 @@ def add_commands(frame: Json, cluster: str) -> None:
         offered += frame["details"]["actions"]
     for button in offered:
         request = button["request"]
-        command = Command(f"podwire {request['verb']}", tuple(request["targets"]), cluster)
+        only = ("--only", request["only"]) if "only" in request else ()
+        command = Command(f"podwire {request['verb']}", (*request["targets"], *only), cluster)
         button["command"] = str(command)
 
 
@@ -46,9 +49,8 @@ def machine_actions(name: str, topology: Topology) -> list[Json]:
     machine = topology.by_name[name]
     if machine.kind == "gateway":
         return []
-    offered = []
-    if any(name in _machines_of(active.fault) for active in topology.faults):
-        offered.append(action("Heal", "heal", name))
+    own = (active.fault for active in topology.faults if name in _machines_of(active.fault))
+    offered = _heal_actions(own, topology)
     if machine.state != "running":
         return offered
     if machine.interfaces:
@@ -72,22 +74,29 @@ def _cuts(machine: Machine, topology: Topology) -> list[Json]:
     if machine.kind == "router":
         return cuts
     peers = [other.name for other in topology.of_kind("node", "machine") if other.name != name]
+    peers = [peer for peer in peers if _has_link(name, peer, topology)]
     for peer in peers[:MAX_PEERS]:
         cuts.append(action(f"Partition from {peer}", "cut", name, peer))
     return cuts
 
 
+def _has_link(one: str, other: str, topology: Topology) -> bool:
+    """Return whether a fault can be injected between two machines."""
+    kinds = {topology.by_name[one].kind, topology.by_name[other].kind}
+    # The traffic between the control plane and etcd is not emulated.
+    if "gateway" in kinds or kinds == {"server"}:
+        return False
+    return topology.has_link(one, other) or topology.has_link(other, one)
+
+
 def link_actions(one: str, other: str, topology: Topology) -> list[Json]:
     """Return the actions that apply to the link between two machines."""
-    if "gateway" in (topology.by_name[one].kind, topology.by_name[other].kind):
+    if not _has_link(one, other, topology):
         return []
-    if not (topology.has_link(one, other) or topology.has_link(other, one)):
-        return []
-    offered = []
-    for active in topology.faults:
-        if isinstance(active.fault, LinkFault) and {one, other} <= _machines_of(active.fault):
-            offered.append(action("Heal", "heal", one, other))
-            break
+    ends = endpoint(one), endpoint(other)
+    links = machine_links(active.fault for active in topology.faults)
+    own = (link for link in links if link.affects(*ends) or link.affects(*reversed(ends)))
+    offered = _heal_actions(own, topology)
     for kind in _OFFERED_KINDS:
         if kind.has_sides:
             offered.append(action(kind.label, kind.name, one, other))
@@ -96,7 +105,7 @@ def link_actions(one: str, other: str, topology: Topology) -> list[Json]:
 
 def segment_actions(name: str, topology: Topology) -> list[Json]:
     """Return a cut between each router of a routed cluster's segment and its other machines."""
-    machines = [port.machine for port in topology.ports[name]]
+    machines = [port.machine for port in topology.ports[name] if port.machine.kind != "gateway"]
     routers = [machine.name for machine in machines if machine.kind == "router"]
     offered = []
     for router in routers[:MAX_PEERS]:
@@ -110,8 +119,7 @@ def faults(topology: Topology, counts: Mapping[Fault, str]) -> list[Json]:
     """Return the injected faults, each with the action that heals it, and its count if any."""
     entries = []
     for active in topology.faults[:MAX_FAULTS]:
-        heal = action("Heal", "heal", *_heal_arguments(active.fault))
-        entries.append({"text": str(active), "action": heal})
+        entries.append({"text": str(active), "action": _heal_action(active.fault, topology)})
         if active.fault in counts:
             entries[-1]["count"] = counts[active.fault]
     return entries
@@ -124,8 +132,22 @@ def _machines_of(fault: Fault) -> set[str]:
     return {fault.machine}
 
 
+def _heal_actions(ended: Iterable[Fault], topology: Topology) -> list[Json]:
+    """Return a button for each of the first faults."""
+    return [_heal_action(fault, topology) for fault in islice(ended, MAX_FAULTS)]
+
+
+def _heal_action(fault: Fault, topology: Topology) -> Json:
+    """Return the button that ends one fault and no other."""
+    button = action("Heal", "heal", *_heal_arguments(fault))
+    # Names select every fault that has them, such as all those of a machine and its programs.
+    if len(topology.faults) > 1:
+        button["request"]["only"] = str(fault)
+    return button
+
+
 def _heal_arguments(fault: Fault) -> list[str]:
-    """Return the arguments with which ``podwire heal`` ends a fault."""
+    """Return the names with which ``podwire heal`` finds a fault."""
     if isinstance(fault, ProcessFault):
         return [fault.place]
     if not isinstance(fault, LinkFault):

@@ -43,14 +43,19 @@ class ProbeRequest(NamedTuple):
 
 def action_arguments(body: bytes, cluster: str) -> list[str]:
     """Return the arguments of the command that an action stands for; raises UsageError."""
-    fields = _fields(body, ("verb", "targets"))
+    fields = _fields(body, ("verb", "targets", "only"))
     verb, targets = fields.get("verb"), fields.get("targets")
     if not isinstance(verb, str) or verb not in VERBS:
         raise UsageError(f"verb: expected one of {', '.join(VERBS)}, got {verb!r}")
     fewest, most = VERBS[verb]
     if not isinstance(targets, list) or not fewest <= len(targets) <= most:
         raise UsageError(f"targets: {verb} takes a list of {fewest} to {most} names")
-    return [verb, *_options(cluster), *(_name("targets", each) for each in targets)]
+    arguments = [verb, *_options(cluster), *(_name("targets", each) for each in targets)]
+    if "only" not in fields:
+        return arguments
+    if verb != "heal":
+        raise UsageError(f"only: applies to heal, not to {verb}")
+    return [*arguments, "--only", _name("only", fields["only"])]
 
 
 def probe_request(body: bytes) -> ProbeRequest:

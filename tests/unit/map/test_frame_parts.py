@@ -84,9 +84,29 @@ def test_commands_name_the_cluster():
     assert frame["findings"][0]["remedy"] == finding.remedy  # finished text is not rewritten
     assert frame["faults"][0]["action"]["command"] == "podwire heal --name lab node-0,node-2 node-1"
     assert [each["command"] for each in frame["details"]["actions"]] == [
-        "podwire heal --name lab node-0 node-1",
+        "podwire heal --name lab node-0,node-2 node-1",
         "podwire cut --name lab node-0 node-1",
     ]
+
+
+@pytest.mark.parametrize(
+    ("selected", "healed"),
+    [
+        ("machine/node-0", ["node-0 ↔ node-1 is cut", "node-0,node-2 ↔ all others is cut"]),
+        ("link/node-1/node-2", ["node-0,node-2 ↔ all others is cut"]),
+        ("link/node-0/node-2", []),
+    ],
+)
+def test_a_selection_offers_to_heal_each_fault_that_affects_it(selected, healed):
+    links = (
+        LinkFault(machines("node-0"), machines("node-1")),
+        LinkFault(machines("node-0", "node-2")),
+    )
+    seen = Observation("lab", snapshot_of(3, faults=tuple(map(ActiveFault, links))))
+    requests = [
+        each["request"] for each in frame_of(seen, View(selected=selected))["details"]["actions"]
+    ]
+    assert [each["only"] for each in requests if each["verb"] == "heal"] == healed
 
 
 @pytest.mark.parametrize("selected", ["", "machine/gone", "pod/", "link/node-0/x", "group/x", "x"])

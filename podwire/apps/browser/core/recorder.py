@@ -169,7 +169,8 @@ def _values(body: str) -> str:
     try:
         fields = json.loads(body)
         if "verb" in fields:
-            return " ".join((fields["verb"], *fields["targets"]))
+            only = ("--only", fields["only"]) if "only" in fields else ()
+            return " ".join((fields["verb"], *fields["targets"], *only))
         return f"{fields['source']} to {fields['target']}"
     except ValueError, RecursionError, LookupError, TypeError:
         return body

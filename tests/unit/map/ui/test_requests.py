@@ -68,6 +68,8 @@ def test_commands_are_quoted_and_name_the_cluster() -> None:
         (b'{"verb": "down", "targets": []}', "verb: expected one of"),
         (b'{"verb": [], "targets": []}', "verb: expected one of"),
         (b'{"verb": "heal"}', "takes a list"),
+        (b'{"verb": "heal", "targets": [], "only": 1}', "only: expected a name"),
+        (b'{"verb": "cut", "targets": ["a"], "only": "b"}', "applies to heal"),
         (b'{"verb": "cut", "targets": ["a", "b", "c"]}', "1 to 2 names"),
         (b'{"verb": "crash", "targets": ["--name=other"]}', "expected a name"),
         (b'{"verb": "crash", "targets": ["a\\u0000"]}', "expected a name"),
