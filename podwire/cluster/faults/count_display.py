@@ -25,6 +25,11 @@ def describe_count(count: FaultCount, *, is_active: bool) -> str:
     """Return a phrase such as "has matched 12 of your packets"; past tense for an ended fault."""
     verb = "has matched" if is_active else "matched"
     packets = known_packets(count)
+    if packets == 0 and is_active and count.cluster_packets:
+        # Users take the drops of their pods' probes for their own traffic.
+        return (
+            f"{verb} none of your packets yet, only the cluster's own, which include pods' probes"
+        )
     if packets == 0:
         return f"{verb} none of your packets" + (" yet" if is_active else "")
     if packets is None:

@@ -350,7 +350,7 @@ async def test_the_map_shows_a_cut_link_and_offers_no_actions(page: Page, cluste
     cluster.podwire("cut", "node-0", "node-1")
     await page.until("document.querySelector('.findings')?.innerText.includes('node-1')")
     await page.until("document.querySelector('.faults code').innerText.startsWith('podwire heal')")
-    await page.shows("It has matched none of your packets yet.")
+    await page.shows("It has matched none of your packets yet")
     assert await page.evaluate("document.querySelectorAll('.action button').length") == 0
     cluster.podwire("heal")
     await page.shows("No problems found")

@@ -11,7 +11,7 @@ from podwire.cluster.faults.counts import FaultCount
 @pytest.mark.parametrize(
     ("count", "text", "packets"),
     [
-        (FaultCount(0, 7), "none of your packets yet", 0),
+        (FaultCount(0, 0), "none of your packets yet", 0),
         (FaultCount(12, 7), "12 of your packets", 12),
         (FaultCount(12, 7, ("a",)), "at least 12 of your packets (no count from a)", 12),
         (FaultCount(0, 7, ("a",)), "an unknown number of your packets (no count from a)", None),
@@ -26,3 +26,8 @@ def test_text_and_json_agree(count: FaultCount, text: str, packets: int | None) 
         "cluster_packets": count.cluster_packets,
         "uncounted_machines": [*count.silent],
     }
+
+
+def test_an_active_fault_that_drops_only_probes_reports_it() -> None:
+    text = describe_count(FaultCount(0, 7), is_active=True)
+    assert text.endswith("yet, only the cluster's own, which include pods' probes")
