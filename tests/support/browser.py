@@ -100,6 +100,8 @@ class Page:
         self._answers: dict[int, asyncio.Future[dict[str, Any]]] = {}
         self.requests: list[str] = []
         self.errors: list[str] = []
+        # How often the browser has asked whether to leave a page.
+        self.confirmations = 0
         # The loader ID of the current document, and the merged events of the last download.
         self._document = ""
         self._download: dict[str, Any] = {}
@@ -117,6 +119,12 @@ class Page:
 
     async def call(self, method: str, **parameters: Any) -> Any:
         """A command of the protocol; AssertionError if it fails."""
+        found = await (await self._send(method, parameters))
+        assert "error" not in found, f"{method}: {found['error']}"
+        return found["result"]
+
+    async def _send(self, method: str, parameters: Any) -> asyncio.Future[dict[str, Any]]:
+        """Send a command, and return the future of its response."""
         self._number += 1
         number = self._number
         answer = self._answers[number] = asyncio.get_running_loop().create_future()
@@ -124,9 +132,7 @@ class Page:
         if not method.startswith(BROWSER_DOMAINS):
             message["sessionId"] = self._session
         await self._socket.send_json(message)
-        found = await answer
-        assert "error" not in found, f"{method}: {found['error']}"
-        return found["result"]
+        return answer
 
     async def read(self) -> None:
         """Receive the browser's messages until it exits."""
@@ -134,11 +140,18 @@ class Page:
             found = json.loads(message.data)
             if "id" not in found:
                 self._note(found["method"], found["params"])
+                if found["params"].get("type") == "beforeunload":
+                    await self._agree_to_leave()
             elif not (answer := self._answers.pop(found["id"])).cancelled():
                 answer.set_result(found)
         for answer in self._answers.values():
             if not answer.cancelled():
                 answer.set_result({"error": "Chromium has exited"})
+
+    async def _agree_to_leave(self) -> None:
+        """Confirm the browser's question, which would block the navigation."""
+        self.confirmations += 1
+        await self._send("Page.handleJavaScriptDialog", {"accept": True})
 
     def _note(self, method: str, event: Any) -> None:
         match method:

@@ -21,12 +21,7 @@ if (content) {
   if (!location.hash) changeQuery(content.query);
   const view = new MapView(player, new AbortController().signal, null);
   main.append(view.element);
-  view.change({});
-  // The first moments have no events yet, because the stream of events opens after that of frames.
-  const ring = player.history.events.findLast(
-    ({ kind, at }) => kind === "reset" && at < player.time + 5,
-  );
-  view.seek(ring?.at ?? player.time);
+  view.seek(content.time);
   addEventListener("hashchange", () => view.change({}));
   document.title = `${player.history.frameAt(player.time).frame?.cluster} · Podwire replay`;
 } else {

@@ -170,6 +170,14 @@ async def test_an_incident_can_be_paused_saved_and_replayed_without_a_server(
     page.requests.clear()
     await page.go(path.as_uri())
     await page.shows("Paused", "node-2")
+    # It opens at the moment of saving.
+    await page.click("#tab-status")
+    await page.shows(HOSTILE)
+    await page.click("#tab-events")
+    await page.evaluate("""((slider) => {
+      slider.value = 0;
+      slider.dispatchEvent(new Event("input"));
+    })(document.querySelector("#position"))""")
     for condition in (DETOUR, f"document.body.innerText.includes({json.dumps(HOSTILE)})"):
         await page.evaluate(f"""(() => {{
           for (let step = 0; step < 1000 && !({condition}); step++)

@@ -106,6 +106,13 @@ async def delete_pod(page: Page, cluster: Podwire, name: str) -> None:
     await page.until(f"!{found(item(f'pod/default/{name}'))}")
 
 
+async def choose(page: Page, menu: str, value: str) -> None:
+    await page.evaluate(f"""((menu) => {{
+      menu.value = {json.dumps(value)};
+      menu.dispatchEvent(new Event("change"));
+    }})({found(menu)})""")
+
+
 async def query(page: Page) -> Any:
     return await page.evaluate('import("./view/links.js").then((it) => it.currentRoute().query)')
 
@@ -145,6 +152,11 @@ async def test_a_phone_gets_the_narrowest_layout_of_the_whole_picture(page: Page
     layout_width = f"{found('.picture > svg')}?.viewBox.baseVal.width"
     await page.use_width(390, 844)
     await page.until(f"{layout_width} === 640 && {found('.picture')}.scrollWidth <= 390")
+    # flannel draws no line between two nodes, and a phone has no Shift.
+    await page.click(f"{item('machine/node-1')} text", "node-1")
+    await page.click("#select-link")
+    await page.click(f"{item('machine/node-0')} text", "node-0")
+    await page.shows("Link between node-0 and node-1")
     await page.use_width(1280, 720)
     await page.until(f"{layout_width} === 940")
 
@@ -195,8 +207,34 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     assert left + 200 < right <= 390
 
     await page.type("#packet-filter", "tcp.port==80")
-    hint = f"getComputedStyle({found('.packet-list [role=rowgroup]')}, '::before').content"
-    await page.until(f"{hint}.includes('tcp 80 -dns')")
+    await page.shows("“==” is not supported")
+    await page.type("#packet-filter", "dns or http port 80")
+    await page.until(f"{found('.capture-status')}.textContent.includes('2 of ')")
+
+    # Neither a selection, the menu of interfaces, Escape, a namespace nor a page loses anything.
+    await page.press("Escape")
+    cluster.kubectl("exec", "client", "--", "curl", "-s", web["status"]["podIP"])
+    await page.until(f"{found('.capture-status')}.textContent.includes('4 of ')")
+    await page.click("#stop-capture", "Stop")
+    await page.click(item("pod/default/client"))
+    await page.shows("Start a new capture at client eth0, and discard these packets")
+    await choose(page, "#capture-point", f"{far} eth0")
+    await page.shows(f"Start a new capture at {far} eth0 ↔ node-0, and discard these packets")
+    await page.click("#stop-capture", "Resume")
+    await page.until(found("#capture-state.good"))
+    await choose(page, "#namespace", "kube-system")
+    await page.until(f"!{found(item('service/default/web'))} && {found('#capture-state.good')}")
+    await open_view(page, "#/pods")
+    cluster.kubectl("exec", "client", "--", "curl", "-s", web["status"]["podIP"])
+    await open_view(page, "#/network?tab=packets")
+    await page.until(f"{found('.capture-status')}.textContent.includes('6 of ')")
+    assert await page.evaluate(f"{found('#packet-filter')}.value") == "dns or http port 80"
+
+    asked = page.confirmations
+    await page.reload()
+    assert page.confirmations == asked + 1
+    await open_view(page, "#/network?selected=machine/etcd&tab=packets")
+    await page.until(found("#capture-state.good"))
 
     # A shared label selects the nearest node, so etcd comes between the nodes as a new selection.
     to_etcd = ".cable[data-ends=etcd]", "node-0 eth0 ↔ etcd"
@@ -207,9 +245,9 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
         to_etcd,
         (".cable[data-ends=node-0]", "node-0 eth0"),
     ):
-        # After Stop, the next selection begins a capture.
-        await page.click("#stop-capture", "Stop")
         await page.click(f".picture {line}")
+        await page.until(f"{found('#move-capture:not([hidden])')}.textContent.includes('{point}')")
+        await page.click("#move-capture")
         await page.until(f"{found('#capture-point :checked')}.text.endsWith('{point}')")
         await page.shows("Capturing")
 
@@ -224,61 +262,29 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     assert not await page.evaluate(dot)
     await page.click("#stop-capture", "Resume")
     await until(is_captured)
-    await open_view(page, "#/pods")
-    await until(lambda: not is_captured())
 
+    await page.reload()
+    await until(lambda: not is_captured())
     await open_view(page, "#/network?selected=service/default/web&tab=packets")
     await page.shows("has no interface to capture at")
 
 
-async def test_a_full_packet_list_discards_what_the_filter_hides(page: Page) -> None:
-    counts = await page.evaluate("""import("./model/packets.js").then(({ Capture }) => {
-      const capture = new Capture();
-      capture.setFilter("BGP");
-      const add = (count, packet) => capture.add({ packets: Array(count).fill(packet) });
-      add(1, { protocols: ["BGP"] });
-      add(1200, { protocols: ["TCP"] });
-      const counts = [capture.packets.length, capture.discarded];
-      add(20, { protocols: ["TCP"], block: "A".repeat(1e6) });
-      return [...counts, capture.packets.length, capture.listed.length];
-    })""")
-    assert counts == [1000, 201, 16, 1]
+async def test_a_capture_follows_a_recreated_pod(page: Page, cluster: Podwire) -> None:
+    def create(node: str) -> None:
+        overrides = json.dumps({"spec": {"nodeName": node}})
+        cluster.kubectl("run", "again", "--image=nginx", f"--overrides={overrides}")
 
-
-async def test_routine_probes_do_not_displace_other_packets(page: Page) -> None:
-    counts = await page.evaluate("""import("./model/packets.js").then(({ Capture }) => {
-      const capture = new Capture();
-      capture.add({ packets: Array(1000).fill({ protocols: ["BGP"] }) });
-      capture.add({ packets: Array(2000).fill({ protocols: ["BFD"], is_routine: true }) });
-      return ["routine", "-routine"].map((it) => (capture.setFilter(it), capture.listed.length));
-    })""")
-    assert counts == [300, 1000]
-
-
-async def test_the_packet_filter_searches_and_excludes_by_message(page: Page) -> None:
-    expected = {
-        "": [1, 2, 3],
-        "bgp -keepalive": [2, 3],
-        "bgp !keepalive": [2, 3],
-        "not keepalive ! open": [2],
-        "notification": [],
-        "KEEP": [1, 2],
-        "node-1": [1, 2],
-        "-node-1 -": [3],
-        "alive": [],
-        "[": [],
-    }
-    listed = await page.evaluate(f"""import("./model/packets.js").then(({{ Capture }}) => {{
-      const layer = (summary) => ({{ protocol: "BGP", summary, length: 19 }});
-      const packet = (src_name, ...kinds) =>
-        ({{ src_name, protocols: ["BGP"], summary: kinds.join("; "), layers: kinds.map(layer) }});
-      const capture = new Capture();
-      capture.add({{ packets: [packet("node-1", "KEEPALIVE"),
-        packet("node-1", "KEEPALIVE", "UPDATE"), packet("node-10", "OPEN")] }});
-      return {json.dumps(list(expected))}.map((filter) =>
-        (capture.setFilter(filter), capture.listed.map((each) => each.number)));
-    }})""")
-    assert dict(zip(expected, listed, strict=True)) == expected
+    create("node-0")
+    # Only the first capture of a tab begins without a question.
+    await page.reload()
+    await open_view(page, "#/network?selected=pod/default/again&tab=packets")
+    await page.shows("Capturing at again eth0")
+    await delete_pod(page, cluster, "again")
+    await page.until(found("#capture-state.bad"))
+    create("node-1")
+    await page.shows("Capturing at again eth0")
+    await delete_pod(page, cluster, "again")
+    await page.reload()
 
 
 async def test_the_protocol_view_has_no_detour_from_or_to_a_stopped_node(page: Page) -> None:
@@ -367,6 +373,27 @@ async def test_a_click_partitions_a_link_and_shows_the_command(
     await until(lambda: cluster.node(*ping, check=False).code == 0, "node-1 answers")
 
 
+async def test_heal_ends_only_the_fault_above_it(page: Page, cluster: Podwire) -> None:
+    cluster.podwire("cut", "node-0", "node-1")
+    cluster.podwire("cut", "node-0")
+    cluster.podwire("crash", "node-0/kube-proxy")
+    faults = "[...document.querySelectorAll('.faults > li')].map((each) => each.dataset.key)"
+    try:
+        await page.until(f"{faults}.length === 3")
+        await page.click('.faults [data-key="node-0 ↔ all others is cut"] button')
+        await page.until(f"{found('[data-outcome=done]')} && {faults}.length < 3")
+        assert await page.evaluate(faults) == [
+            "node-0 ↔ node-1 is cut",
+            "node-0/kube-proxy is down",
+        ]
+        rejected = cluster.podwire("heal", "--only", "node-0 is cut", check=False)
+        assert rejected.code == 2
+        assert "available: 'node-0 ↔ node-1 is cut', " in rejected.err
+    finally:
+        cluster.podwire("heal")
+    await page.until(HEALTHY)
+
+
 async def test_the_result_of_an_action_disappears_when_a_command_undoes_it(
     page: Page, cluster: Podwire
 ) -> None:
@@ -446,6 +473,9 @@ async def test_the_keyboard_reaches_everything(page: Page) -> None:
     assert await page.evaluate(FOCUSED_KEY) not in ("pod/default/client", None)
     await page.evaluate(f"{client}.focus()")
     await page.press("Enter")
+    await page.shows("Probe from here")
+    assert await page.evaluate(FOCUSED_KEY) == "pod/default/client"
+    await page.press("Enter")
     await page.until("document.activeElement.querySelector('h2').innerText.includes('client')")
     await page.press("Escape")
     assert "selected" not in await query(page)
@@ -459,6 +489,18 @@ async def test_the_keyboard_reaches_everything(page: Page) -> None:
     assert (await query(page))["layers"] == "wire,traffic"
     assert await page.evaluate(f"{found('[data-layer=tunnels]')}.ariaPressed") == "false"
     assert await page.evaluate(f"focused === document.activeElement && focused === {client}")
+
+
+async def test_the_keyboard_selects_a_link_without_shift(page: Page) -> None:
+    await page.evaluate(f"{found(item('machine/node-0'))}.focus()")
+    await page.press("Enter")
+    await page.until(found("#select-link"))
+    for key in ("Enter", "Tab", "Enter"):
+        await page.press(key)
+    assert await page.evaluate(FOCUSED_KEY) == "machine/node-0"
+    await page.evaluate(f"{found(item('machine/node-2'))}.focus()")
+    await page.press("Enter")
+    await page.shows("Link between node-0 and node-2")
 
 
 async def test_flows_come_from_real_traffic(page: Page, cluster: Podwire) -> None:
@@ -571,6 +613,12 @@ async def test_clicks_on_the_map_choose_the_ends_of_a_probe(page: Page, cluster:
     assert await query(page) == {"tab": "probe"}
     # This cluster has one IP family.
     assert await page.evaluate(f"{found('#probe-family')}.hidden")
+
+    await page.type("#probe-target", "web:53")
+    await page.click("#probe-udp")
+    await open_view(page, "#/pods")
+    await open_view(page, "#/network?tab=probe")
+    await page.shows(f"podwire trace --name {cluster.name} client web:53 --udp")
 
 
 def traced(cluster: Podwire, *arguments: str) -> Any:

@@ -39,7 +39,8 @@ export function prepareSaving() {
  * Downloads a replay; throws ApiError if the page's files cannot be read.
  *
  * @param {string} name
- * @param {{history: object, query: Record<string, string>}} content
+ * @param {{history: object, time: number, query: Record<string, string>}} content The replay opens
+ *   at `time`.
  */
 export async function save(name, content) {
   const { modules, styles } = await prepareSaving();

@@ -1,6 +1,6 @@
 // The packets that the page has captured at one interface. The server decodes them.
 
-import { parseFilter, searchedTexts } from "./packet-filter.js";
+import { parseFilter, searchedMessages } from "./packet-filter.js";
 
 /**
  * @typedef {object} Layer
@@ -29,7 +29,8 @@ import { parseFilter, searchedTexts } from "./packet-filter.js";
  * @property {number} offset Where the packet begins in the block.
  * @property {number} length
  *
- * @typedef {Packet & {number: number, size: number, texts: string[]}} Listed
+ * @typedef {import("./packet-filter.js").Searched} Searched
+ * @typedef {Packet & {number: number, size: number, messages: Searched[]}} Listed
  *
  * @typedef {object} Line One line of the stream `podwire/map?packets=`.
  * @property {string} [header] The start of a pcapng file, in Base64; the capture has begun.
@@ -65,14 +66,14 @@ class Buffer {
    * Traffic that the filter hides is discarded first, to keep the rare packets that it was set for.
    *
    * @param {Listed} packet
-   * @param {(texts: string[]) => boolean} matches
+   * @param {import("./packet-filter.js").Filter} matches
    */
   add(packet, matches) {
     this.packets.push(packet);
     this.#characters += packet.size;
     const { packets, characters } = this.#limits;
     while (this.packets.length > packets || this.#characters > characters) {
-      const hidden = this.packets.findIndex(({ texts }) => !matches(texts));
+      const hidden = this.packets.findIndex(({ messages }) => !matches(messages));
       const [discarded] = this.packets.splice(Math.max(hidden, 0), 1);
       this.#characters -= discarded.size;
     }
@@ -86,7 +87,13 @@ export class Capture {
   gaps = 0;
   /** The time of the first packet. */
   start = 0;
+  /** The filter as it was typed. */
+  filter = "";
+  /** Why the filter is invalid, and so hides nothing; otherwise "". */
+  filterError = "";
   #count = 0;
+  // The value of #count when the last file was written.
+  #savedCount = 0;
   #routine = new Buffer(ROUTINE_LIMITS);
   #others = new Buffer(LIMITS);
   #matches = parseFilter("");
@@ -100,20 +107,33 @@ export class Capture {
     for (const packet of packets) {
       const size = JSON.stringify(packet).length;
       this.start ||= packet.t;
-      const listed = { ...packet, number: ++this.#count, size, texts: searchedTexts(packet) };
+      const listed = { ...packet, number: ++this.#count, size, messages: searchedMessages(packet) };
       (packet.is_routine ? this.#routine : this.#others).add(listed, this.#matches);
     }
   }
 
   /** @param {string} filter Selects the packets that are listed. */
   setFilter(filter) {
-    this.#matches = parseFilter(filter);
+    this.filter = filter;
+    this.filterError = "";
+    try {
+      this.#matches = parseFilter(filter);
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+      this.filterError = error.message;
+      this.#matches = parseFilter("");
+    }
   }
 
   clear() {
     this.#routine = new Buffer(ROUTINE_LIMITS);
     this.#others = new Buffer(LIMITS);
-    this.skipped = this.gaps = this.start = this.#count = 0;
+    this.skipped = this.gaps = this.start = this.#count = this.#savedCount = 0;
+  }
+
+  /** Whether packets have arrived since the last file was written. */
+  get isUnsaved() {
+    return this.#count > this.#savedCount;
   }
 
   get packets() {
@@ -122,7 +142,7 @@ export class Capture {
   }
 
   get listed() {
-    return this.packets.filter(({ texts }) => this.#matches(texts));
+    return this.packets.filter(({ messages }) => this.#matches(messages));
   }
 
   get discarded() {
@@ -136,6 +156,7 @@ export class Capture {
 
   /** Returns the listed packets as a pcapng file. */
   toFile() {
+    this.#savedCount = this.#count;
     const blocks = [this.#header, ...this.listed.map(({ block }) => block)];
     return new Blob(blocks.map(decoded), { type: "application/x-pcapng" });
   }

@@ -14,6 +14,15 @@ import { DEFAULT_NAMESPACE } from "./route.js";
  * @property {Packet[]} packets Before and after the stage, or one if nothing changes.
  * @property {string[]} steps
  * @typedef {{heading: string, delivered: boolean, stages: Stage[], ending: [string, string][]}} Report
+ *
+ * @typedef {{text: string, key?: string}} End It has a key if it was chosen on the map.
+ * @typedef {object} ProbeWork The form's values, and the result of the last probe.
+ * @property {End} source
+ * @property {End} target
+ * @property {boolean} udp
+ * @property {number} version The IP version, or 0 for the preferred one.
+ * @property {string} sent The JSON of the last request.
+ * @property {{id: string, command: string, report: Report} | null} last
  */
 
 const quoted = (word) =>

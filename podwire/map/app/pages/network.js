@@ -3,9 +3,8 @@
 import { ALL } from "../api/kinds.js";
 import { MapStream } from "../api/map.js";
 import { prepareSaving, save } from "../api/save.js";
-import { History, Recorder } from "../model/history.js";
+import { History } from "../model/history.js";
 import { announcement, protocolQuery, sizeOf, streamQuery } from "../model/map.js";
-import { Player } from "../model/player.js";
 import { withoutCauses } from "../model/protocol/symptoms.js";
 import { h, setText } from "../view/elements.js";
 import { chosenNamespace, currentRoute } from "../view/links.js";
@@ -13,6 +12,7 @@ import { MapView } from "../view/network/map-view.js";
 import { outcomeView } from "../view/network/outcome.js";
 import { PacketsPanel } from "../view/packets/panel.js";
 import { probePanel } from "../view/probe.js";
+import { capturing, player, probing, recorder } from "../work.js";
 
 const NOT_FOUND = 404;
 // A line that seems to have been under way for longer than this shows that a clock was set.
@@ -22,9 +22,6 @@ const RESIZE_PAUSE_MS = 80;
 // In such a window, network.css puts the side panel below the picture, which may have any height.
 const STACKED = matchMedia("(max-width: 56rem), (max-height: 26rem)");
 const UNLIMITED_HEIGHT = 1000;
-
-// The history outlives a visit to another page.
-const recorder = new Recorder();
 
 export const network = (path, signal) => (path.length ? undefined : new MapPage(signal).element);
 
@@ -44,7 +41,6 @@ export class MapPage {
   #fitsPane;
   #hidesCauses;
 
-  #player = new Player(recorder.history, true);
   #outcome = outcomeView();
   #announcer = h("p", { class: "unseen", id: "announcer", "aria-live": "polite" });
   #probe;
@@ -65,9 +61,9 @@ export class MapPage {
     // A selection would dim the probe's path, which only the picture of the cluster shows.
     const show = (changes) =>
       this.#view.change(changes.probe ? { ...changes, selected: "", view: "" } : changes);
-    this.#probe = probePanel({ signal, show });
-    this.#packets = new PacketsPanel(signal, (at) => this.#view.change({ at }));
-    this.#view = new MapView(this.#player, signal, {
+    this.#probe = probePanel({ work: probing, signal, show });
+    this.#packets = new PacketsPanel(capturing, signal, (at) => this.#view.change({ at }));
+    this.#view = new MapView(player, signal, {
       probe: this.#probe,
       packets: this.#packets,
       outcome: this.#outcome.element,
@@ -98,7 +94,9 @@ export class MapPage {
       recorder.interruptEvents();
     });
     this.#followSize(signal);
-    this.#view.change({});
+    // The recording continues even if the last page was left paused.
+    this.#follow();
+    this.#view.draw();
   }
 
   /** @param {AbortSignal} signal */
@@ -129,7 +127,7 @@ export class MapPage {
     if (!this.#frame?.protocol) return;
     // Without messages, there is too little to replay to justify recording in the background.
     if (this.#frame.is_passive && query.view !== "protocol") return;
-    const { ring } = recorder.history.stateAt(this.#player.time);
+    const { ring } = recorder.history.stateAt(player.time);
     const wanted = protocolQuery(query, this.#frame, ring);
     if (wanted || !this.#events.isShowing) this.#events.show(wanted || "protocol=");
   }
@@ -138,7 +136,7 @@ export class MapPage {
     this.#hidesCauses = false;
     // The injected faults are only in a stream's first line.
     this.#events.reopen();
-    this.#player.goLive();
+    player.goLive();
     this.#view.openTab(currentRoute().query.tab || "status");
   }
 
@@ -152,13 +150,15 @@ export class MapPage {
   }
 
   async #save() {
-    const history = History.from(this.#player.history);
+    const history = History.from(player.history);
     const { view = "", selected = "" } = currentRoute().query;
-    const time = new Date(history.end * 1000).toISOString().slice(0, 19).replace(/[-:]/g, "");
-    const name = `podwire-${history.frameAt(history.end).frame?.cluster}-${time}Z.html`;
+    // The live ring lags behind the panels, whose newest findings the file must open with.
+    const time = player.isLive ? history.end : player.time;
+    const end = new Date(history.end * 1000).toISOString().slice(0, 19).replace(/[-:]/g, "");
+    const name = `podwire-${history.frameAt(history.end).frame?.cluster}-${end}Z.html`;
     try {
       if (!history.frames.length) throw new Error("Nothing has been recorded yet.");
-      await save(name, { history, query: { view, selected } });
+      await save(name, { history, time, query: { view, selected } });
     } catch (error) {
       this.#view.warn(`The history was not saved. ${error.message}`);
     }
@@ -177,8 +177,9 @@ export class MapPage {
     // After a silence, the stream repeats its last frame.
     const isRepeated = frame === this.#frame;
     if (!isRepeated) this.#setClock(frame.now);
+    const isFirst = !this.#frame;
     // If this fails, saving tries again and reports the error.
-    if (!this.#frame) prepareSaving().catch(() => {});
+    if (isFirst) prepareSaving().catch(() => {});
     recorder.addFrame(
       isRepeated ? { ...frame, now: Date.now() / 1000 + this.#clockOffsetS } : frame,
     );
@@ -186,6 +187,8 @@ export class MapPage {
     this.#interruption = null;
     this.#probe.update(frame);
     this.#outcome.update(frame.faults);
+    // Only a frame tells whether there is a protocol to record.
+    if (isFirst) this.#follow();
     this.#view.change({});
   }
 
@@ -221,7 +224,7 @@ export class MapPage {
       if (!message) return { connection: "connecting", warning: "" };
       return { connection: "lost", warning: retrying(message, age) };
     }
-    if (this.#protocolError && this.#player.view === "protocol")
+    if (this.#protocolError && player.view === "protocol")
       return { connection: "lost", warning: retrying(this.#protocolError, "") };
     const warning = this.#frame?.stale ?? "";
     return { connection: warning ? "stale" : "live", warning };

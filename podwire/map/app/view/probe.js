@@ -17,24 +17,29 @@ const STEP_KEYS = { ArrowLeft: -1, ArrowUp: -1, ArrowRight: 1, ArrowDown: 1 };
 /**
  * @typedef {{probe?: string, step?: string}} Changes
  * @typedef {{key: string, label: string}} Endpoint
- * @typedef {{id: string, command: string, report: import("../model/probe.js").Report}} Probe
+ * @typedef {import("../model/probe.js").ProbeWork} ProbeWork
  */
 
-/** @type {Probe | null} The last probe, which outlives a visit to another page. */
-let kept = null;
+/** @param {{work: ProbeWork, signal: AbortSignal, show: (changes: Changes) => void}} page */
+export const probePanel = ({ work, signal, show }) => new ProbePanel(work, signal, show);
 
-/** @param {{signal: AbortSignal, show: (changes: Changes) => void}} page */
-export const probePanel = ({ signal, show }) => new ProbePanel(signal, show);
-
-/** Returns a text field with a list of suggestions. */
-function endpointField(role, title, placeholder, oninput) {
+/**
+ * Returns a text field with a list of suggestions.
+ *
+ * @param {import("../model/probe.js").End} end Has the field's value, and follows it.
+ */
+function endpointField(end, role, title, placeholder, onChange) {
+  const oninput = () => {
+    Object.assign(end, { text: input.value, key: undefined });
+    onChange();
+  };
   const [id, listId] = [`probe-${role}`, `probe-${role}s`];
   const plain = { autocomplete: "off", autocapitalize: "off", spellcheck: "false" };
   const input = h("input", { id, list: listId, placeholder, required: true, oninput, ...plain });
+  input.value = end.text;
   const list = h("datalist", { id: listId });
   /** @type {Endpoint[]} */
   let endpoints = [];
-  let chosen = { text: "", key: "" };
   return {
     input,
     parts: [h("label", { for: id }, title), input, list],
@@ -43,7 +48,7 @@ function endpointField(role, title, placeholder, oninput) {
       const text = input.value.trim();
       const named = endpoints.filter(({ label }) => [text, text.split(":")[0]].includes(label));
       const exact = named.find(({ label }) => label === text);
-      return { text, key: text === chosen.text ? chosen.key : (exact ?? named[0])?.key };
+      return { text, key: end.key ?? (exact ?? named[0])?.key };
     },
     /** @param {Endpoint[]} offered */
     offer(offered) {
@@ -54,7 +59,7 @@ function endpointField(role, title, placeholder, oninput) {
     has: (key) => endpoints.some((each) => each.key === key),
     choose(key) {
       input.value = endpoints.find((each) => each.key === key)?.label ?? key.split("/").at(-1);
-      chosen = { text: input.value, key };
+      Object.assign(end, { text: input.value, key });
     },
   };
 }
@@ -67,28 +72,25 @@ class ProbePanel {
   #isSending = false;
   /** Whether another probe was submitted while one was running. */
   #isQueued = false;
-  #sent = "";
   #canAct = false;
   #isLive = true;
   /** @type {"source" | "target"} The end that a click on the map fills in. */
   #nextRole = "source";
   #cluster = "";
   #hasFrame = false;
+  #work;
   #signal;
   #show;
 
-  #fields = {
-    source: endpointField("source", "From", "Pod or node", () => this.#drawForm()),
-    target: endpointField("target", "To", "Service:port, pod, IP or URL", () => this.#drawForm()),
-  };
-  #udp = h("input", { type: "checkbox", id: "probe-udp", onchange: () => this.#drawForm() });
+  #fields;
+  #udp = h("input", { type: "checkbox", id: "probe-udp", onchange: () => this.#keepOptions() });
   #family = h(
     "select",
     {
       id: "probe-family",
       "aria-label": "IP family",
       hidden: true,
-      onchange: () => this.#drawForm(),
+      onchange: () => this.#keepOptions(),
     },
     FAMILIES.map(([value, title]) => h("option", { value }, title)),
   );
@@ -110,13 +112,20 @@ class ProbePanel {
   #stages = h("ol", { class: "probe-stages" });
 
   /**
+   * @param {ProbeWork} work
    * @param {AbortSignal} signal
    * @param {(changes: Changes) => void} show
    */
-  constructor(signal, show) {
+  constructor(work, signal, show) {
+    this.#work = work;
     this.#signal = signal;
     this.#show = show;
-    const { source, target } = this.#fields;
+    const draw = () => this.#drawForm();
+    const source = endpointField(work.source, "source", "From", "Pod or node", draw);
+    const target = endpointField(work.target, "target", "To", "Service:port, pod, IP or URL", draw);
+    this.#fields = { source, target };
+    this.#udp.checked = work.udp;
+    this.#family.value = String(work.version);
     const onsubmit = (event) => {
       event.preventDefault();
       this.#submit();
@@ -135,15 +144,17 @@ class ProbePanel {
     addEventListener("click", (event) => this.#click(event), { signal, capture: true });
     signal.addEventListener("abort", () => clearInterval(this.#playing));
     const { probe, step } = currentRoute().query;
-    if (kept?.id !== probe) kept = null;
-    if (kept?.report.stages[Number(step || NaN)]) this.#step = Number(step);
+    const isShown = work.last?.id === probe;
+    if (isShown && work.last?.report.stages[Number(step || NaN)]) this.#step = Number(step);
     this.#drawProbe();
   }
 
   /** @param {import("../model/map.js").Frame} frame The newest frame. */
   update({ can_act: canAct, cluster, endpoints, versions }) {
     // After a reload, the URL names a probe whose stages this page no longer has.
-    if (!this.#hasFrame && !kept && currentRoute().query.probe) this.#clear();
+    const { probe } = currentRoute().query;
+    const isUnknown = probe && probe !== this.#work.last?.id;
+    if (!this.#hasFrame && isUnknown) this.#show({ probe: "", step: "" });
     this.#hasFrame = true;
     this.#canAct = canAct;
     this.#cluster = cluster;
@@ -190,6 +201,11 @@ class ProbePanel {
     return h("button", { type: "button", id: `probe-${name}`, "aria-label": label, onclick }, text);
   }
 
+  #keepOptions() {
+    Object.assign(this.#work, { udp: this.#udp.checked, version: Number(this.#family.value) });
+    this.#drawForm();
+  }
+
   #request() {
     const { source, target } = this.#fields;
     const ends = argumentsOf(source.value(), target.value(), currentRoute().query.namespace);
@@ -198,15 +214,15 @@ class ProbePanel {
 
   async #submit() {
     if (!this.#canAct || !this.#isLive) return;
-    this.#isQueued = this.#isSending && JSON.stringify(this.#request()) !== this.#sent;
+    this.#isQueued = this.#isSending && JSON.stringify(this.#request()) !== this.#work.sent;
     if (this.#isSending) return;
     this.#clear();
     this.#isSending = true;
     this.#drawForm();
     try {
-      this.#sent = JSON.stringify(this.#request());
-      const options = { body: this.#sent, type: "application/json", signal: this.#signal };
-      kept = await request("POST", "podwire/probes", options);
+      this.#work.sent = JSON.stringify(this.#request());
+      const options = { body: this.#work.sent, type: "application/json", signal: this.#signal };
+      this.#work.last = await request("POST", "podwire/probes", options);
       this.#isSending = false;
       this.#drawProbe();
       this.#go(null);
@@ -222,7 +238,7 @@ class ProbePanel {
   }
 
   #clear() {
-    kept = null;
+    this.#work.last = null;
     this.#error.hidden = true;
     this.#pause();
     this.#drawProbe();
@@ -233,7 +249,7 @@ class ProbePanel {
   #go(step) {
     this.#step = step;
     this.#drawStep();
-    this.#show({ probe: kept?.id ?? "", step: String(step ?? "") });
+    this.#show({ probe: this.#work.last?.id ?? "", step: String(step ?? "") });
     if (step !== null) this.#stages.children[step].scrollIntoView({ block: "nearest" });
   }
 
@@ -272,7 +288,7 @@ class ProbePanel {
   #press(event) {
     const by = STEP_KEYS[event.key];
     const isModified = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
-    if (!by || !kept || !this.#isLive || isModified || event.defaultPrevented) return;
+    if (!by || !this.#work.last || !this.#isLive || isModified || event.defaultPrevented) return;
     const isInside = this.element.closest("[role=tabpanel]")?.contains(event.target);
     if (isInside ? event.target.closest("input") : event.target !== document.body) return;
     event.preventDefault();
@@ -282,7 +298,7 @@ class ProbePanel {
   /** Handles a click on a stage's heading here, or on its number on the map. */
   #click(event) {
     const step = event.target.closest?.(".probe-badge, .stage-heading")?.dataset.step;
-    if (step === undefined || !kept || !this.#isLive) return;
+    if (step === undefined || !this.#work.last || !this.#isLive) return;
     event.stopPropagation();
     this.#pause();
     this.#go(Number(step) === this.#step ? null : Number(step));
@@ -292,8 +308,8 @@ class ProbePanel {
     const asked = this.#request();
     const isComplete = Boolean(asked.source && asked.target);
     const typed = isComplete ? commandOf(asked, this.#cluster) : "";
-    const isSent = !isComplete || JSON.stringify(asked) === this.#sent;
-    setText(this.#command, kept && isSent ? kept.command : typed);
+    const isSent = !isComplete || JSON.stringify(asked) === this.#work.sent;
+    setText(this.#command, this.#work.last && isSent ? this.#work.last.command : typed);
     setText(this.#send, this.#isSending ? "Probing…" : "Send probe");
     this.#send.disabled = !this.#canAct || !this.#isLive;
     const hint = this.#canAct
@@ -301,12 +317,13 @@ class ProbePanel {
       : "This map is read-only. Run the command in a terminal, or open the map with podwire ui " +
         "(Docker Compose: docker compose exec ui podwire ui).";
     setText(this.#hint, this.#isLive ? hint : "This is the past. Press Live to send a probe.");
-    this.#hint.hidden = Boolean(kept) && this.#isLive;
+    this.#hint.hidden = Boolean(this.#work.last) && this.#isLive;
   }
 
   #drawProbe() {
-    this.#result.replaceChildren(...(kept ? [resultView(kept.report)] : []));
-    this.#stages.replaceChildren(...(kept?.report.stages ?? []).map(stageView));
+    const report = this.#work.last?.report;
+    this.#result.replaceChildren(...(report ? [resultView(report)] : []));
+    this.#stages.replaceChildren(...(report?.stages ?? []).map(stageView));
     this.#controls.hidden = !this.#stages.children.length;
     this.#drawForm();
     this.#drawStep();

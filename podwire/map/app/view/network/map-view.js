@@ -61,6 +61,8 @@ export class MapView {
   #probeCover = h("div");
   /** @type {import("../../model/map.js").Frame | null} The frame in the picture. */
   #drawn = null;
+  // The selected machine, after “Select a link” and until the other end is chosen.
+  #linkStart = "";
   #drawnAtMs = 0;
   #drawnSeconds = "";
   #notice = { text: "", untilMs: 0 };
@@ -163,8 +165,11 @@ export class MapView {
     const { opened, selected = "", tab } = currentRoute().query;
     const { isLive, view } = this.#player;
     if (tab === "packets" && type === "click") key ||= keyOfLine(event);
-    const chosen = (shiftKey && linkKey(selected, key)) || key;
-    if (key.startsWith("group/") && isLive) this.change({ opened: key === opened ? "" : key });
+    const chosen = ((shiftKey || this.#isLinking) && linkKey(selected, key)) || key;
+    const opensGroup = key.startsWith("group/") && isLive;
+    // The other end may be inside the group.
+    if (!opensGroup) this.#linkStart = "";
+    if (opensGroup) this.change({ opened: key === opened ? "" : key });
     else if (!key) this.change({ selected: "", tab: tab === "details" ? "" : tab });
     else if (tab === "probe" && this.#cluster) this.#cluster.probe.pick(key);
     else if (tab === "packets" && this.#cluster) {
@@ -175,8 +180,29 @@ export class MapView {
     } else if (view === "protocol") this.change({ selected: chosen === selected ? "" : chosen });
     else {
       this.change({ selected: chosen, tab: "details" });
-      if (type === "keydown") this.#tabs.focus("details");
+      // The focus stays among the neighbors, until a second Enter asks for the details.
+      if (type === "keydown" && chosen === selected) this.#tabs.focus("details");
     }
+  }
+
+  get #isLinking() {
+    return this.#linkStart === currentRoute().query.selected;
+  }
+
+  #toggleLinking() {
+    this.#linkStart = this.#isLinking ? "" : currentRoute().query.selected;
+    this.draw();
+    if (!this.#linkStart) return;
+    this.#focusOn(this.#linkStart);
+    // On a phone, the picture is above the panel, and the menu covers the top of the window.
+    document.activeElement?.scrollIntoView({ block: "center" });
+  }
+
+  /** Moves the focus into the picture; for a link, which may have no line, to its first machine. */
+  #focusOn(key) {
+    const [kind, first] = key.split("/");
+    const picture = this.#player.view === "protocol" ? this.#protocol : this.#scene;
+    picture.focus(kind === "link" ? `machine/${first}` : key);
   }
 
   #press(event) {
@@ -191,7 +217,7 @@ export class MapView {
     const { selected } = currentRoute().query;
     if (selected) {
       this.#choose("", event);
-      (isRing ? this.#protocol : this.#scene).focus(selected);
+      this.#focusOn(selected);
     } else this.change({ opened: "" });
   }
 
@@ -285,6 +311,8 @@ export class MapView {
     const controls = {
       selected: query.selected ?? "",
       select: (selected) => this.change({ selected }),
+      isLinking: this.#isLinking,
+      toggleLinking: () => this.#toggleLinking(),
       moment: isLive ? "live" : this.#cluster ? "past" : "saved",
       act: (isLive && this.#cluster?.actor()) || null,
       probe: (role, key) => {

@@ -6,6 +6,8 @@ import { tree } from "../patch.js";
  * @typedef {object} Controls What a tab can ask of the page.
  * @property {string} selected The key of the selection.
  * @property {(key: string) => void} select
+ * @property {boolean} isLinking Whether the next machine that is chosen is a link's other end.
+ * @property {() => void} toggleLinking
  * @property {"live" | "past" | "saved"} moment What the tab shows.
  * @property {((action: import("../../model/map.js").Action) => void) | null} act Null while no
  *   action is possible.

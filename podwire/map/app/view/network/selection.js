@@ -18,6 +18,23 @@ function tableOf({ title, columns, rows }) {
 }
 
 /**
+ * Returns the button that does the work of Shift, which a touch screen lacks.
+ *
+ * @param {import("./parts.js").Controls} controls
+ */
+function linkRow({ isLinking, toggleLinking }) {
+  const state = { "aria-pressed": String(isLinking), class: isLinking && "main" };
+  const button = { type: "button", id: "select-link", ...state, onclick: toggleLinking };
+  const hint = isLinking ? "Now select its other end." : "Or Shift+click another machine.";
+  return tree(
+    "div",
+    { class: "link-choice" },
+    tree("button", button, "Select a link"),
+    tree("span", { class: "soft", role: "status" }, hint),
+  );
+}
+
+/**
  * Returns the content of the tab.
  *
  * @param {import("../../model/map.js").Frame} frame
@@ -47,6 +64,7 @@ export function detailsTab(frame, controls) {
     tree("button", { type: "button", onclick: () => controls.probe(role, key) }, text);
   return [
     tree("h2", { class: "selection" }, title),
+    isMachine(key) && linkRow(controls),
     ...actions.map((action) => actionRow(action, can_act, controls)),
     actions.length > 0 && whyNoActions(can_act, controls),
     tree(
@@ -55,8 +73,6 @@ export function detailsTab(frame, controls) {
       probe("source", endpoints.sources, "Probe from here"),
       probe("target", endpoints.targets, "Probe to here"),
     ),
-    isMachine(key) &&
-      tree("p", { class: "soft hint" }, "Shift+click another machine to select the link to it."),
     ...tables.map(tableOf),
     hidesCauses(frame) && causesCover("Settings, devices and actions are hidden.", controls),
   ];

@@ -1,8 +1,7 @@
-// The Packets tab, which captures at one interface until Stop, whatever else the page shows.
+// The Packets tab, which shows the capture, and offers a new one at the selection.
 
-import { MapStream } from "../../api/map.js";
 import { download } from "../../api/save.js";
-import { Capture } from "../../model/packets.js";
+import { counted } from "../../model/text.js";
 import { h, setText } from "../elements.js";
 import { patch, tree } from "../patch.js";
 import { packetView } from "./layers.js";
@@ -12,45 +11,40 @@ import { packetList } from "./list.js";
 
 const HINT =
   "Select a cable, a tunnel, a machine, an interface or a pod to capture its packets. " +
-  "For a link, select one machine and Shift+click the other.";
+  "For a link, select a machine, and press “Select a link” in Details.";
 const FILTER_HELP =
-  "Lists the packets that have all words: protocols, names, addresses, ports or text. " +
-  "A word after - excludes, as -routine does for probes and keepalives.";
+  "Lists the packets that have all words: protocols, names, addresses, text, port N or host NAME. " +
+  "A word after - or not excludes, and or separates alternatives.";
 
-const counted = (count, noun) => `${count} ${noun}${count === 1 ? "" : "s"}`;
 const button = (id, text, onclick) => h("button", { type: "button", id, onclick }, text);
 const option = (value, text) => tree("option", { value, "data-key": value }, text);
 
 export class PacketsPanel {
-  #capture = new Capture();
-  /** @type {CapturePoint | undefined} */
-  #point;
-  /** @type {CapturePoint[]} The interfaces of the element at which the capture began. */
-  #choices = [];
-  // The key of that element.
-  #owner = "";
-  // The URL's newest selection and interface.
-  #wanted = "";
+  /** @type {{element: string, choices: CapturePoint[], point: CapturePoint} | null} */
+  #offered = null;
+  // The name of an interface that was chosen in the menu, while the capture is still at another.
+  #chosen = "";
   /** @type {import("../../model/packets.js").Listed | null} */
   #opened = null;
-  /** @type {import("../../model/packets.js").Line | null} The newest line of the open stream. */
-  #line = null;
-  #problem = "";
+  // The key of the selection when the tab was last updated.
+  #selected = "";
   #isOpen = false;
-  #isStopped = false;
 
   #points = h("select", { id: "capture-point", "aria-label": "Interface" });
   #filter = h("input", {
     id: "packet-filter",
-    type: "search",
-    placeholder: "Filter, such as bgp -keepalive",
+    // Escape would erase a field of the type "search".
+    type: "text",
+    placeholder: "Filter, such as bgp -routine",
     title: FILTER_HELP,
     spellcheck: "false",
     autocomplete: "off",
+    autocapitalize: "off",
     "aria-label": "Filter",
   });
-  #move = h("button", { type: "button", id: "move-capture", hidden: true });
-  #stop = button("stop-capture", "Stop", () => this.#toggle());
+  #filterError = h("p", { id: "filter-error", role: "status" });
+  #move = button("move-capture", "", () => this.#beginOffered());
+  #stop = button("stop-capture", "Stop", () => this.#capturing.toggle());
   #save = button("save-packets", "Save pcapng", () => this.#download());
   #state = h("span", { id: "capture-state", role: "status" });
   #counts = h("span", { class: "soft" });
@@ -59,29 +53,30 @@ export class PacketsPanel {
   #packet = h("div", { class: "opened-packet" });
   #hint = h("p", { class: "soft empty" }, HINT);
   #content;
-  #stream;
+  #capturing;
 
   /**
+   * @param {import("../../api/capturing.js").Capturing} capturing
    * @param {AbortSignal} signal
    * @param {(name: string) => void} onChoose Receives the name of another capture point.
    */
-  constructor(signal, onChoose) {
-    const onError = (error) => this.#receive({ problem: error.message });
-    // The user may switch to a terminal, to cause the traffic.
-    const options = { runsWhileHidden: true };
-    this.#stream = new MapStream(signal, (line) => this.#receive(line), onError, options);
+  constructor(capturing, signal, onChoose) {
+    this.#capturing = capturing;
+    const { capture } = capturing;
+    capturing.addEventListener("change", () => this.#draw(), { signal });
     this.#points.onchange = () => {
-      const name = this.#points.value;
-      const chosen = this.#choices.find((point) => point.name === name);
-      if (chosen) this.#begin(chosen);
+      const name = (this.#chosen = this.#points.value);
+      this.#offerChosen();
+      if (!capture.isUnsaved) this.#beginOffered();
       onChoose(name);
     };
+    this.#filter.value = capture.filter;
     this.#filter.oninput = () => {
-      this.#capture.setFilter(this.#filter.value);
+      capture.setFilter(this.#filter.value);
       this.#draw();
     };
     const clear = button("clear-packets", "Clear", () => {
-      this.#capture.clear();
+      capture.clear();
       this.#open(null);
     });
     const controls = [this.#points, this.#filter, this.#stop, clear, this.#save];
@@ -89,6 +84,7 @@ export class PacketsPanel {
       "div",
       { class: "capture", hidden: true },
       h("div", { class: "capture-controls" }, controls),
+      this.#filterError,
       this.#move,
       this.#list.element,
       this.#packet,
@@ -99,8 +95,8 @@ export class PacketsPanel {
   }
 
   /**
-   * Begins the first capture at the URL's selection and interface. A later selection is only
-   * offered while the capture runs, because the map's actions need one too.
+   * Begins the first capture at the URL's selection and interface. Any later one is only offered,
+   * because it replaces the packets, and because the map's actions need a selection too.
    *
    * @param {Record<string, string>} query
    * @param {import("../../model/map.js").Frame["details"]} details Those of the newest frame.
@@ -110,79 +106,38 @@ export class PacketsPanel {
     this.#isOpen = tab === "packets";
     const selection = details?.key === selected ? details : null;
     const points = selection?.capture_points ?? [];
-    if (points.length) this.#followSelection(selected, at, points);
-    else this.#move.hidden = true;
+    const capturing = this.#capturing;
+    const isOwn = selected === capturing.element;
+    if (isOwn && points.length) capturing.follow(points);
+    if (selected !== this.#selected) this.#chosen = "";
+    this.#selected = selected;
+    const point = points.find(({ name }) => name === at) ?? (isOwn ? undefined : points[0]);
+    this.#offered = point ? { element: selected, choices: points, point } : null;
+    if (this.#chosen) this.#offerChosen();
+    if (this.#isOpen && !capturing.point) this.#beginOffered();
     const hasNoInterface = selection && !points.length;
     const reason = hasNoInterface ? `${selection.title} has no interface to capture at. ` : "";
     setText(this.#hint, reason + HINT);
-    this.#hint.hidden = Boolean(this.#point);
-    this.#content.hidden = !this.#point;
+    this.#hint.hidden = Boolean(capturing.point);
+    this.#content.hidden = !capturing.point;
     if (this.#isOpen && !wasOpen) this.#draw();
+    else if (this.#isOpen) this.#drawPoints();
   }
 
-  /** @param {CapturePoint[]} points Those of the selection. */
-  #followSelection(selected, at, points) {
-    const named = points.find(({ name }) => name === at);
-    const point = named ?? points[0];
-    const moveHere = () => {
-      this.#owner = selected;
-      this.#move.hidden = true;
-      this.#begin(point);
-      this.#showChoices(points);
-    };
-    const isNew = `${selected} ${at}` !== this.#wanted;
-    this.#wanted = `${selected} ${at}`;
-    if (this.#isOpen && (!this.#point || (this.#isStopped && isNew))) moveHere();
-    const isOwner = selected === this.#owner;
-    if (isOwner) this.#showChoices(points);
-    this.#move.hidden = point.query === this.#point?.query || (isOwner && !named);
-    this.#move.onclick = moveHere;
-    setText(this.#move, `Start a new capture at ${point.label}`);
+  #offerChosen() {
+    const { element, choices } = this.#capturing;
+    const point = choices.find(({ name }) => name === this.#chosen);
+    this.#offered = point ? { element, choices, point } : null;
   }
 
-  /** @param {CapturePoint[]} points */
-  #showChoices(points) {
-    const current = this.#point;
-    if (!current) return;
-    // A machine that is down lists fewer interfaces, which must not end a capture.
-    const isListed = points.some(({ name }) => name === current.name);
-    this.#choices = isListed ? points : [...points, current];
-    patch(this.#points, ...this.#choices.map(({ name, label }) => option(name, label)));
-    if (this.#points.value !== current.name) this.#points.value = current.name;
-  }
-
-  /** @param {CapturePoint} point */
-  #begin(point) {
-    if (point.query === this.#point?.query) return;
-    this.#point = point;
-    this.#capture.clear();
-    this.#isStopped = false;
+  #beginOffered() {
+    if (!this.#offered || this.#offered.point.query === this.#capturing.point?.query) return;
+    const { element, choices, point } = this.#offered;
+    // The button is about to be hidden.
+    if (document.activeElement === this.#move) this.#list.element.focus();
+    this.#chosen = "";
+    this.#capturing.begin(element, choices, point);
     this.#open(null);
-    this.#connect();
-  }
-
-  #connect() {
-    const query = !this.#isStopped && this.#point?.query;
-    if (!this.#stream.show(query || "")) return;
-    this.#line = null;
-    this.#problem = "";
-    this.#draw();
-  }
-
-  #toggle() {
-    this.#isStopped = !this.#isStopped;
-    this.#connect();
-  }
-
-  /** @param {import("../../model/packets.js").Line} line */
-  #receive(line) {
-    this.#problem = line.problem ?? "";
-    // After a silence, the stream repeats its last line.
-    if (!line.problem && line !== this.#line) {
-      this.#line = line;
-      this.#capture.add(line);
-    }
-    this.#draw();
   }
 
   /** @param {import("../../model/packets.js").Listed | null} packet */
@@ -197,35 +152,42 @@ export class PacketsPanel {
   }
 
   #download() {
-    download(`${this.#point?.name.replace(/[^\w.-]+/g, "-")}.pcapng`, this.#capture.toFile());
+    const { point, capture } = this.#capturing;
+    download(`${point?.name.replace(/[^\w.-]+/g, "-")}.pcapng`, capture.toFile());
+    this.#drawPoints();
   }
 
-  /** @returns {[text: string, tone: string]} */
-  get #status() {
-    if (this.#isStopped) return ["Stopped", ""];
-    if (this.#problem) return [this.#problem, "bad"];
-    return this.#line ? ["Capturing", "good"] : ["Starting", "busy"];
+  #drawPoints() {
+    const { point, choices, capture } = this.#capturing;
+    patch(this.#points, ...choices.map(({ name, label }) => option(name, label)));
+    const shown = this.#chosen || (point?.name ?? "");
+    if (this.#points.value !== shown) this.#points.value = shown;
+    const next = this.#offered?.point;
+    this.#move.hidden = !next || next.query === point?.query;
+    const loss = capture.isUnsaved ? ", and discard these packets" : "";
+    setText(this.#move, `Start a new capture at ${next?.label}${loss}`);
   }
 
   #draw() {
-    // The style sheet marks the tab's title with it.
-    this.element.dataset.capture = this.#stream.isShowing ? this.#status[1] : "";
     if (!this.#isOpen) return;
-    const { listed, packets, skipped, discarded, gaps, start } = this.#capture;
-    const filter = this.#filter.value.trim();
+    this.#drawPoints();
+    const { capture, isStopped, status } = this.#capturing;
+    const { listed, packets, skipped, discarded, gaps, start, filter, filterError } = capture;
+    this.#filter.ariaInvalid = String(Boolean(filterError));
+    setText(this.#filterError, filterError);
     this.#list.element.classList.toggle("filtered", packets.length > 0);
-    const options = this.#capture.wiresharkOptions;
+    const options = capture.wiresharkOptions;
     this.#wireshark.hidden = !options;
     patch(this.#wireshark, "Wireshark and tshark decode the file with ", tree("code", {}, options));
     this.#list.update(listed, start, this.#opened);
     this.#save.disabled = !listed.length;
-    setText(this.#stop, this.#isStopped ? "Resume" : "Stop");
-    const [text, tone] = this.#status;
+    setText(this.#stop, isStopped ? "Resume" : "Stop");
+    const [text, tone] = status;
     setText(this.#state, text);
     this.#state.className = `state ${tone}`;
     const total = counted(packets.length, "packet");
     const counts = [
-      filter ? `${listed.length} of ${total}` : total,
+      filter.trim() && !filterError ? `${listed.length} of ${total}` : total,
       discarded && `${discarded} discarded`,
       skipped && `${skipped} skipped (too fast)`,
       gaps && counted(gaps, "interruption"),
