@@ -27,6 +27,8 @@ MAX_TYPE_AHEAD_CHARS: Final = 256 * 1024
 MAX_PENDING_CHARS: Final = 512 * 1024
 # A longer last line of output is not a prompt, and is not redrawn.
 MAX_PROMPT_CHARS: Final = 1024
+# Clicked commands that wait for the prompt; no lesson shows this many.
+MAX_OFFERED: Final = 100
 _CONTINUATION_PROMPT: Final = "> "
 _CLEAR_SCREEN: Final = "\x1b[H\x1b[2J"
 
@@ -52,6 +54,10 @@ class Console(Display):
         self._pending_chars = 0
         # The inputs that are on their way to the terminal; further keys wait for their effect.
         self._submitted = 0
+        # The commands that the user has clicked, and that have not been typed yet.
+        self.offered: collections.deque[str] = collections.deque()
+        # The last of them, until the user presses a key.
+        self._last_offer = ""
 
     def print(self, text: str) -> None:
         """Show a program's output, in front of the line that is being typed."""
@@ -102,6 +108,7 @@ class Console(Display):
 
     def type(self, keys: str) -> None:
         """Handle keys or pasted text."""
+        self._last_offer = ""
         if INTERRUPT in keys:
             self._keys, keys = "", keys.rpartition(INTERRUPT)[2]
             self._submit(Kind.INTERRUPT)
@@ -114,6 +121,15 @@ class Console(Display):
         else:
             self._keys += keys
             self._read_keys()
+
+    def offer(self, command: str) -> None:
+        """Type a clicked command, without Enter, as soon as that would replace nothing."""
+        is_double_click = command == self._last_offer
+        if is_double_click or len(self.offered) >= MAX_OFFERED:
+            return
+        self._last_offer = command
+        self.offered.append(command)
+        self._read_keys()
 
     def _is_at_command(self) -> bool:
         return not self._submitted and self._prompt() not in (None, "", _CONTINUATION_PROMPT)
@@ -137,6 +153,8 @@ class Console(Display):
 
     def _read_keys(self) -> None:
         while not self._submitted and self._prompt() is not None:
+            if self.offered and not self._keys and self._editor.is_blank and self._is_at_command():
+                self._keys = self.offered.popleft()
             if (found := KEY.match(self._keys)) is None:
                 return
             key, self._keys, line = found[0], self._keys[found.end() :], self._editor.line

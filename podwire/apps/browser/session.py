@@ -4,6 +4,7 @@ From the page:
 
 - ``start`` {name and lesson, or network; optionally log, undo, seed and edits}
 - ``input`` {data, terminal}, ``resize`` {columns}, ``open`` and ``close`` {terminal}
+- ``offer`` {text, terminal} for a clicked command
 - ``check``, ``skip``, ``reveal`` {what}, ``edited`` {text} and ``resume``
 - for the map, ``request`` {id, method, path, body} and ``cancel`` {id}
 
@@ -13,6 +14,7 @@ To the page:
 - the input log: ``log`` {log, canUndo}, then ``recorded`` {input, canUndo}, ``end-of-log`` {end},
   ``unrecorded`` if it is full, and ``diverged`` {text} if its replay differed
 - ``output`` {data, terminal}, ``opened`` and ``closed`` {terminal}
+- ``waiting`` {count}, the clicked commands that have not been typed yet
 - ``clock`` {seconds}, ``paused`` {isPaused}, ``skipped``, ``revealed`` {what}, ``edit``
   {name, text} and ``edited``
 - ``checked`` {solved, text, step}, with ``hasDiverged`` for a check of a replay that differed

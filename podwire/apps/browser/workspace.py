@@ -63,6 +63,7 @@ class Workspace:
         self._doubts_checks = False
         self._reported_seconds: int | None = None
         self._reported_output: Digest | None = None
+        self._reported_waiting = 0
         self._run = Run(pacer, self._log, lesson, self, edits=bool(start.get("edits")))
 
     def _read_log(self, start: dict[str, Any]) -> InputLog:
@@ -149,6 +150,10 @@ class Workspace:
             if is_new_second or end.output != self._reported_output:
                 self._reported_output = end.output
                 self._send("end-of-log", end=moment_to_json(end))
+            waiting = sum(len(console.offered) for console in self._consoles.values())
+            if waiting != self._reported_waiting:
+                self._reported_waiting = waiting
+                self._send("waiting", count=waiting)
             events, self._held = self._held, []
             for kind, fields in events:
                 if kind == "checked" and self._doubts_checks:
@@ -192,6 +197,9 @@ class Workspace:
             case "input":
                 if console := self._consoles.get(message.get("terminal", 0)):
                     console.type(message["data"])
+            case "offer":
+                if console := self._consoles.get(message["terminal"]):
+                    console.offer(message["text"])
             case "resize":
                 self._columns = message["columns"]
                 for console in self._consoles.values():

@@ -65,6 +65,41 @@ DIVERGING_WORKER = """onmessage = ({ data }) => {
   if (data.type === "start") postMessage({ ...failed, hasDiverged: true });
   if (data.type === "check") postMessage(failed);
 };"""
+# Keeps a log as the real worker does.  Each typed key is a command, "r" is the repair, and "e" opens
+# the editor.
+RECORDING_WORKER = """let log;
+const apply = ({ type, text }, index) => {
+  const solved = log.inputs.slice(0, index).some((each) => each.text === "r");
+  if (type === "check") postMessage({ type: "checked", solved, text: "" });
+  if (type === "hint") postMessage({ type: "revealed", what: type });
+  if (type === "cancel") postMessage({ type: "edited" });
+  if (text === "e") postMessage({ type: "edit", name: "web.yaml", text: "a" });
+  if (text) postMessage({ type: "output", terminal: 0, data: text });
+};
+const record = (input) => {
+  postMessage({ type: "recorded", input: { at: 0, ...input }, canUndo: Boolean(input.text) });
+  apply(input, log.inputs.push(input));
+};
+onmessage = ({ data }) => {
+  if (data.type === "input") record({ type: "command", text: data.data });
+  if (data.type === "check" || data.type === "reveal") record({ type: data.what ?? "check" });
+  if (data.type === "edited") record({ type: "cancel" });
+  if (data.type !== "start") return;
+  const empty = { format: "podwire-session", version: 1, inputs: [], end: { at: 0 } };
+  log = data.log ?? { ...empty, lesson: data.name };
+  postMessage({ type: "ready" });
+  postMessage({ type: "log", log, canUndo: log.inputs.some((each) => each.text) });
+  postMessage({ type: "output", terminal: 0, data: "$" });
+  log.inputs.forEach(apply);
+};"""
+# Prints numbered lines and a prompt, and then the code of each key.
+PRINTING_WORKER = r"""onmessage = ({ data }) => {
+  const print = (text) => postMessage({ type: "output", terminal: 0, data: text });
+  if (data.type === "input") print(` key-${data.data.charCodeAt(0)}`);
+  if (data.type !== "start") return;
+  postMessage({ type: "ready" });
+  print(Array.from({ length: 200 }, (_, number) => `line-${number}\r\n`).join("") + "$");
+};"""
 # Collects the text of each terminal from the worker's messages, without the drawing of edits.
 KEEP_OUTPUTS = r"""window.Worker = class extends Worker {
   constructor(...options) {
@@ -163,6 +198,7 @@ async def open_elsewhere(page: Page, profile: Path) -> None:
         await other.click("#run-session")
         await until_replayed(other)
         assert await state_of(other) == await state_of(page)
+        assert await other.evaluate("localStorage.length") == 0
         await other.click("#undo")
         await until_replayed(other)
         assert await other.evaluate("document.querySelector('#result').dataset.state") == "failed"
@@ -224,6 +260,7 @@ async def solve_gossip(page: Page) -> None:
 
 async def begin_walkthrough(page: Page) -> None:
     current = "document.querySelector('[aria-current=step]').innerText"
+    await page.shows("Click a command to type it")
     await page.click("#check", "Next step")
     await page.until(f"{current}.startsWith('Step 2 of')", WAIT_S)
     assert await check(page) == "failed"
@@ -241,7 +278,19 @@ async def begin_walkthrough(page: Page) -> None:
     await page.shows("The node records that claim")
 
 
+async def click_two_commands(page: Page) -> None:
+    await page.click(".commands button", "podwire heal")
+    await page.click(".commands button", "podwire exec node-1 -- ip route")
+    await page.shows("1 clicked command waits")
+    await page.until(f"{SCREEN}.trim().endsWith('podwire heal')", WAIT_S)
+    await page.press("Enter")
+    await page.until(f"{SCREEN}.trim().endsWith('ip route')", WAIT_S)
+    assert "default via" in (await run(page, ""))[1]
+    assert await page.evaluate("document.querySelector('#waiting-commands').textContent") == ""
+
+
 async def use_playground(page: Page) -> None:
+    await click_two_commands(page)
     code, screen = await run(page, "curl -k https://10.3.0.1/")
     assert code == 35
     assert "TLS is not available in the browser" in screen
@@ -351,36 +400,165 @@ async def test_a_check_that_fails_in_a_differing_replay_shows_no_verdict(
     assert page.errors == []
 
 
-async def test_leaving_the_page_needs_a_confirmation_while_the_editor_has_changes(
+async def until_typed(page: Page, keys: str) -> None:
+    """Wait until the session of ``RECORDING_WORKER`` has exactly these commands."""
+    is_shown = "!document.querySelector('.workspace[data-state=running]').hidden"
+    await page.until(f"{is_shown} && {SCREEN}.trim() === '${keys}'")
+
+
+async def type_key(page: Page, key: str, *, after: str = "") -> None:
+    await until_typed(page, after)
+    await page.click(".console .xterm-screen")
+    await page.press(key)
+    await until_typed(page, after + key)
+
+
+async def return_in_new_tab(page: Page, url: str) -> None:
+    """Open a URL without anything that only the tab has kept."""
+    await page.evaluate("sessionStorage.clear()")
+    await page.go("about:blank")
+    await page.go(url)
+
+
+async def run_file(page: Page, file: Path) -> None:
+    await page.click(".brand")
+    await page.until("document.querySelector('#open-file')")
+    await page.choose_file("#open-file", file)
+    await page.click("#run-session")
+
+
+async def solved_lessons(page: Page) -> list[str]:
+    await page.click(".brand")
+    await page.until("document.querySelector('.card')")
+    return list(await page.evaluate(SOLVED))
+
+
+async def test_work_outlasts_files_restarts_and_closed_tabs(
+    page: Page, server: Server, tmp_path_factory: pytest.TempPathFactory
+) -> None:
+    server.replaced["worker.js"] = RECORDING_WORKER
+    lesson = f"{server.url}#overlay"
+    await page.go(lesson)
+    await type_key(page, "a")
+    unsolved = await page.download("#save-file", tmp_path_factory.mktemp("unsolved"))
+    await type_key(page, "r", after="a")
+    assert await check(page) == "solved"
+    solved = await page.download("#save-file", tmp_path_factory.mktemp("solved"))
+    await page.evaluate("localStorage.clear()")
+    await return_in_new_tab(page, server.url)
+
+    # Somebody's solved file is not the visitor's progress, also after another check.
+    await run_file(page, solved)
+    await page.shows("Next lesson")
+    assert await check(page) == "solved"
+    assert await solved_lessons(page) == []
+    await return_in_new_tab(page, lesson)
+    await until_typed(page, "")
+
+    await run_file(page, unsolved)
+    await type_key(page, "b", after="a")
+    await type_key(page, "r", after="ab")
+    assert await check(page) == "solved"
+    await return_in_new_tab(page, lesson)
+    await until_typed(page, "abr")
+    assert await solved_lessons(page) == ["#overlay"]
+    await run_file(page, unsolved)
+    await until_typed(page, "a")
+    await page.reload()
+    await until_typed(page, "a")
+
+    await page.click(".brand")
+    await page.click(".sessions button[aria-label^=Open][aria-label*='3 commands']")
+    await until_typed(page, "abr")
+    await page.click("#restart")
+    await until_typed(page, "")
+    await page.click("#hint")
+    await page.shows("Next hint")
+    await page.click("#restart")
+    await page.click("[data-state=running] .task-text")
+    await page.click("#undo")
+    await until_typed(page, "abr")
+
+    await page.click(".brand")
+    await page.evaluate("void (window.confirm = () => true)")
+    await page.click(".sessions button[aria-label^=Delete][aria-label*='3 commands']")
+    await page.click(".card[href='#overlay']")
+    await until_typed(page, "")
+    assert page.errors == []
+
+
+async def test_typed_text_outlasts_the_page_or_leaving_needs_a_confirmation(
     page: Page, server: Server
 ) -> None:
-    server.replaced["worker.js"] = """onmessage = ({ data }) => {
-      if (data.type !== "start") return;
-      postMessage({ type: "ready" });
-      postMessage({ type: "edit", name: "web.yaml", text: "a" });
-    };"""
+    server.replaced["worker.js"] = RECORDING_WORKER
+    text = "document.querySelector('.editor[open] textarea').value"
     may_leave = "dispatchEvent(new Event('beforeunload', { cancelable: true }))"
     await page.go(f"{server.url}#overlay")
-    await page.until("document.querySelector('.editor textarea')")
+    await type_key(page, "e")
+    await page.type(".editor textarea", "changed")
+    for key in ("Escape", "Tab", "Escape", "Escape", "Escape"):
+        await page.press(key)
+    assert await page.until(text) == "changed"
     assert await page.evaluate(may_leave)
-    await page.type(".editor textarea", "b")
-    assert not await page.evaluate(may_leave)
+    await return_in_new_tab(page, f"{server.url}#overlay")
+    assert await page.until(text) == "changed"
     await page.click(".editor button", "Cancel")
-    await page.until(may_leave)
+    await page.until("!document.querySelector('.editor')")
+
+    await page.evaluate("void (Storage.prototype.setItem = () => { throw new Error('full'); })")
+    await type_key(page, "a", after="e")
+    await page.shows("This browser cannot store the session")
+    await page.go_to_fragment("dns")
+    await until_typed(page, "")
+    assert not await page.evaluate(may_leave)
+    await page.go_to_fragment("overlay")
+    await until_typed(page, "ea")
 
 
-async def test_a_tab_warns_when_another_replaces_its_session(page: Page, server: Server) -> None:
-    server.replaced["worker.js"] = """onmessage = ({ data }) => {
-      if (data.type !== "start") return;
-      postMessage({ type: "ready" });
-      postMessage({ type: "log", log: { inputs: [{ type: "check" }] } });
-    };"""
+async def test_a_closing_text_links_to_the_lessons_that_it_names(
+    page: Page, server: Server
+) -> None:
+    server.replaced["worker.js"] = SOLVING_WORKER % "''"
+    await page.go(f"{server.url}#flannel-tour")
+    await page.click("#check:enabled")
+    await page.shows("Next lesson")
+    links = "[...document.querySelectorAll('#result a:has(code)')].map((each) => each.hash)"
+    assert await page.evaluate(links) == ["#overlay", "#services", "#dns"]
+
+
+async def touch(page: Page, x: float, *heights: float) -> None:
+    """Put a finger down at the first height, move it over the others, and lift it."""
+    for index, y in enumerate(heights):
+        kind = "touchMove" if index else "touchStart"
+        await page.call("Input.dispatchTouchEvent", type=kind, touchPoints=[{"x": x, "y": y}])
+    await page.call("Input.dispatchTouchEvent", type="touchEnd", touchPoints=[])
+
+
+async def test_a_phone_shows_the_prompt_and_scrolls_the_terminal_by_touch(
+    page: Page, server: Server
+) -> None:
+    server.replaced["worker.js"] = PRINTING_WORKER
+    await page.use_width(390, 720)
+    await page.call("Emulation.setTouchEmulationEnabled", enabled=True)
     await page.go(f"{server.url}#overlay")
-    key = await page.until("Object.keys(localStorage).find((key) => key.endsWith('overlay'))")
-    # A frame has the same storage, and its changes reach the page like those of another tab.
-    store = f"frames[0].localStorage.setItem({json.dumps(key)}, JSON.stringify({{ inputs: [] }}))"
-    await page.until(f"{MAP}.body?.childElementCount && !{store}")
-    await page.shows("Another tab has this lesson too")
+    await until_prompt(page)
+    box = "document.querySelector('%s').getBoundingClientRect().toJSON()"
+    screen = await page.evaluate(box % ".xterm-screen")
+    key = await page.evaluate(box % ".touch-keys :nth-child(5)")
+    root = "document.documentElement"
+    assert 150 < screen["height"] < screen["bottom"] <= key["top"]
+    assert key["bottom"] <= await page.evaluate(f"{root}.clientHeight")
+    assert await page.evaluate(f"scrollY === 0 && {root}.scrollWidth === {root}.clientWidth")
+
+    top = screen["top"] + 10
+    await touch(page, 200, top, top + 50, top + 100)
+    await page.until(f"{SCREEN}.includes('line-190') && !{SCREEN}.includes('line-199')")
+    await touch(page, key["x"] + 20, key["y"] + 10)
+    await page.until(f"{SCREEN}.includes('key-3')")
+    # Past the last line, the finger moves on to the map.
+    await touch(page, 200, top + 100, top + 50, top)
+    await page.until("scrollY > 50")
+    assert page.errors == []
 
 
 async def test_the_keyboard_can_leave_the_terminal(page: Page, server: Server) -> None:

@@ -110,6 +110,23 @@ def test_keys_edit_the_line(keys: str, lines: list[str]) -> None:
     assert lines_of(keys) == lines
 
 
+async def test_clicked_commands_wait_for_an_empty_prompt_and_never_run_by_themselves() -> None:
+    wired = Wired()
+    await wired.prompt("$ ")
+    wired.type("typed")
+    for command in ("one", "one", "two"):  # the first is a double click
+        wired.console.offer(command)
+    wired.type("\r")
+    await wired.prompt("")  # the program reads its input
+    wired.type("data\r")
+    await wired.prompt("$ ")
+    assert [each.text for each in wired.inputs] == ["typed", "data"]
+    for _ in range(3):
+        wired.type("\r")
+        await wired.prompt("$ ")
+    assert [each.text for each in wired.inputs[2:]] == ["one", "two", ""]
+
+
 def test_oversized_input_is_discarded_with_all_that_follows() -> None:
     assert lines_of("x" * (MAX_LINE_CHARS + 1) + "\rrest\r") == ["\x03"]
     assert lines_of("a\r", "b\r" * MAX_TYPE_AHEAD_CHARS) == []

@@ -1,10 +1,8 @@
 // The list of lessons, and the links to the playground.
 
 import { h } from "./map/view/elements.js";
-import { isSolved } from "./solved.js";
 
-function card({ name, title, summary }, index) {
-  const solved = isSolved(name);
+function card({ name, title, summary }, index, solved) {
   return h(
     "li",
     {},
@@ -18,15 +16,16 @@ function card({ name, title, summary }, index) {
   );
 }
 
-function group(title, lessons, adjective) {
+function group(title, lessons, adjective, isSolved) {
   const count = lessons.filter(({ name }) => isSolved(name)).length;
   const progress = h("span", { class: "soft" }, `${count} of ${lessons.length} ${adjective}`);
   if (lessons.length === 0) return [];
-  return [h("h2", {}, `${title} `, progress), h("ol", { class: "cards" }, lessons.map(card))];
+  const cards = lessons.map((each, index) => card(each, index, isSolved(each.name)));
+  return [h("h2", {}, `${title} `, progress), h("ol", { class: "cards" }, cards)];
 }
 
 /** Returns the elements of the list; `unknown` is a name in the URL that is not a lesson. */
-export function contentsView({ lessons, networks }, unknown) {
+export function contentsView({ lessons, networks }, isSolved, unknown) {
   const walkthroughs = lessons.filter(({ steps }) => steps);
   const repairs = lessons.filter(({ steps }) => !steps);
   const playground = (network) =>
@@ -41,8 +40,8 @@ export function contentsView({ lessons, networks }, unknown) {
         "There is nothing to install, and nothing that you type leaves your browser.",
     ),
     unknown && h("p", { class: "notice bad", role: "alert" }, `There is no lesson “${unknown}”.`),
-    ...group("Walk through a working cluster", walkthroughs, "completed"),
-    ...group("Repair a broken cluster", repairs, "solved"),
+    ...group("Walk through a working cluster", walkthroughs, "completed", isSolved),
+    ...group("Repair a broken cluster", repairs, "solved", isSolved),
     h(
       "h2",
       {},

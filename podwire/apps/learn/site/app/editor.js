@@ -41,11 +41,12 @@ function indentingWithTab() {
 }
 
 /**
- * Opens a file; `onClose` receives its new text, or null if the user cancels.
+ * Opens a file with the text `draft`. `onInput` receives each change of that, and `onClose` the
+ * final text, or null if the user cancels.
  *
  * @returns {() => void} Removes the dialog without calling `onClose`.
  */
-export function openEditor({ name, text }, onClose) {
+export function openEditor({ name, text }, draft, onInput, onClose) {
   const keys = "Tab indents. To leave the text, press Escape and then Tab.";
   const field = h(
     "textarea",
@@ -55,8 +56,9 @@ export function openEditor({ name, text }, onClose) {
       spellcheck: "false",
       wrap: "off",
       onkeydown: indentingWithTab(),
+      oninput: () => onInput(field.value),
     },
-    text,
+    draft,
   );
   const button = (value, title) =>
     h(
@@ -64,15 +66,15 @@ export function openEditor({ name, text }, onClose) {
       { id: value, class: value === "save" && "main", onclick: () => dialog.close(value) },
       title,
     );
-  const protectChanges = (event) => field.value !== text && event.preventDefault();
-  const remove = () => {
-    removeEventListener("beforeunload", protectChanges);
-    dialog.remove();
-  };
+  const remove = () => dialog.remove();
   const onclose = () => {
+    // Outside the text, Escape cancels unless that would lose changes. Preventing `cancel` is not
+    // enough, because browsers ignore that at the second Escape.
+    if (!dialog.returnValue && field.value !== text) return dialog.showModal();
     remove();
     onClose(dialog.returnValue === "save" ? field.value : null);
   };
+  const oncancel = (event) => field.value !== text && event.preventDefault();
   const buttons = h(
     "div",
     { class: "controls" },
@@ -82,14 +84,12 @@ export function openEditor({ name, text }, onClose) {
   );
   const dialog = h(
     "dialog",
-    // Outside the text, Escape cancels unless that would lose changes.
-    { class: "editor", "aria-label": "Editor", onclose, oncancel: protectChanges },
+    { class: "editor", "aria-label": "Editor", onclose, oncancel },
     h("h2", {}, name),
     field,
     buttons,
   );
   document.body.append(dialog);
   dialog.showModal();
-  addEventListener("beforeunload", protectChanges);
   return remove;
 }

@@ -2,12 +2,15 @@
 
 export const LINK_MARK = "?session=";
 // RFC 9110 recommends this length, and mail and chat programs may cut a longer link.
-export const MAX_LINK_CHARS = 8000;
+const MAX_LINK_CHARS = 8000;
 // As in podwire.apps.browser.core.log_format.
 export const MAX_LOG_BYTES = 16 * 1024 * 1024;
 
 /** Returns the name of the lesson or playground that a log belongs to. */
 export const taskOf = (log) => log.lesson ?? `playground/${log.network}`;
+
+/** Returns the fragment that opens a lesson or a playground. */
+export const fragmentOfTask = (name) => `#${encodeURIComponent(name).replaceAll("%2F", "/")}`;
 
 /** Returns the fragment that opens a log. */
 export async function fragmentOf(log) {
@@ -16,8 +19,17 @@ export async function fragmentOf(log) {
   const bytes = new Uint8Array(await compressed.arrayBuffer());
   const base64 = btoa(Array.from(bytes, (byte) => String.fromCharCode(byte)).join(""));
   const encoded = base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
-  const name = encodeURIComponent(taskOf(log)).replaceAll("%2F", "/");
-  return `#${name}${LINK_MARK}${encoded}`;
+  return `${fragmentOfTask(taskOf(log))}${LINK_MARK}${encoded}`;
+}
+
+/** Returns the link to a log, or throws an Error if it would be too long. */
+export async function linkOf(log) {
+  const link = new URL(await fragmentOf(log), location.href).href;
+  if (link.length <= MAX_LINK_CHARS) return link;
+  throw new Error(
+    `The link would have ${link.length} characters, and the limit is ${MAX_LINK_CHARS}. ` +
+      "Use “Save file” instead.",
+  );
 }
 
 /** Returns a stream that fails after so many bytes. */

@@ -1,13 +1,16 @@
 // Shows what the URL's fragment names: the list, a lesson (#NAME) or #playground/NETWORK, and after
-// either of them possibly a shared session.
+// either of them possibly a shared session. The history's state has the ID of the tab's session.
 
 import { contentsView } from "./contents.js";
-import { fragmentOf, LINK_MARK, logOf, MAX_LOG_BYTES, parseLog, taskOf } from "./link.js";
+import { fragmentOfTask, LINK_MARK, logOf, taskOf } from "./link.js";
 import { h, setText } from "./map/view/elements.js";
 import { restoreTheme, themeSwitch } from "./map/view/theme.js";
 import { previewView } from "./preview.js";
-import { Recording } from "./recording.js";
+import { fileOpener, sessionsView } from "./sessions.js";
 import { lessonTask, playgroundTask } from "./task.js";
+import { Session } from "./work/session.js";
+import { Area, Store } from "./work/store.js";
+import { importVersion1 } from "./work/version1.js";
 import { Workspace } from "./workspace.js";
 
 async function readCatalog() {
@@ -22,11 +25,11 @@ async function readCatalog() {
 
 /** Returns the name in the URL's fragment, and the encoded session after it, if there is one. */
 function currentPlace() {
-  const [name, session] = location.hash.slice(1).split(LINK_MARK, 2);
+  const [name, link] = location.hash.slice(1).split(LINK_MARK, 2);
   try {
-    return { name: decodeURIComponent(name), session };
+    return { name: decodeURIComponent(name), link };
   } catch {
-    return { name, session };
+    return { name, link };
   }
 }
 
@@ -34,7 +37,7 @@ function currentPlace() {
 function findTask({ lessons, networks }, name) {
   const index = lessons.findIndex((each) => each.name === name);
   if (index >= 0) {
-    const create = (actions) => lessonTask(lessons[index], lessons[index + 1], actions);
+    const create = (actions) => lessonTask(lessons[index], lessons, actions);
     return { name, title: lessons[index].title, create };
   }
   const network =
@@ -44,32 +47,36 @@ function findTask({ lessons, networks }, name) {
   return { name: `playground/${network}`, title: `Playground with ${network}`, create };
 }
 
-/** Returns the section that opens a saved file, which is previewed like a link. */
-function fileOpener() {
-  const problem = h("p", { class: "notice bad", role: "alert", hidden: true });
-  const onchange = async ({ target }) => {
-    const [file] = target.files;
-    try {
-      if (file.size > MAX_LOG_BYTES) throw new Error("This is too large for a saved session.");
-      location.hash = await fragmentOf(parseLog(await file.text()));
-    } catch (error) {
-      setText(problem, `${file?.name}: ${error.message}`);
-      problem.hidden = !file;
-    }
-    target.value = "";
-  };
-  const field = { type: "file", id: "open-file", accept: ".json", onchange };
-  return [
-    h("h2", {}, "Saved session ", h("span", { class: "soft" }, "Continue from a file")),
-    h("input", { ...field, "aria-label": "Saved session" }),
-    problem,
-  ];
+/** Returns the visitor's work on this site. */
+function openStore({ lessons, networks }) {
+  const store = new Store({
+    lasting: new Area(() => localStorage),
+    ofTab: new Area(() => sessionStorage),
+    site: new URL(".", location.href).pathname,
+    now: Date.now,
+    // randomUUID() is missing on a site without TLS.
+    newId: () => crypto.getRandomValues(new BigUint64Array(1))[0].toString(36),
+  });
+  const playgrounds = networks.map((each) => `playground/${each}`);
+  importVersion1(store, [...lessons.map(({ name }) => name), ...playgrounds]);
+  addEventListener("beforeunload", (event) => store.hasUnsaved && event.preventDefault());
+  return store;
+}
+
+/** Writes the running session into the tab's history, where a reload or Back finds it. */
+function remember(session) {
+  // A link stands for its session only until the visitor changes that.
+  const url = session.isUntouched ? location.href : fragmentOfTask(session.task);
+  const isKnown = history.state?.id === session.id && location.href.endsWith(url);
+  // Browsers limit how often the history may change.
+  if (!isKnown) history.replaceState({ id: session.id }, "", url);
 }
 
 export async function main() {
   restoreTheme();
   const catalog = await readCatalog();
-  const workspace = new Workspace();
+  const store = openStore(catalog);
+  const workspace = new Workspace((session) => contents.hidden && remember(session));
   const contents = h("main", { class: "contents", tabindex: -1 });
   const title = h("h1");
   const icon = h("img", { src: "map/icon.svg", alt: "" });
@@ -90,32 +97,48 @@ export async function main() {
     if (elements) contents.focus({ preventScroll: true });
     scrollTo(0, 0);
   };
-  const list = (unknown) => [...contentsView(catalog, unknown), ...fileOpener()];
+  const openStored = ({ id, task }) => {
+    history.pushState({ id }, "", fragmentOfTask(task));
+    show();
+  };
+  const list = (unknown) => [
+    ...contentsView(catalog, (name) => store.isSolved(name), unknown),
+    ...sessionsView(store, (name) => findTask(catalog, name)?.title, openStored),
+    ...fileOpener(),
+  ];
 
   const show = async () => {
     const { hash } = location;
-    const { name, session } = currentPlace();
+    const { name, link } = currentPlace();
     const task = findTask(catalog, name);
     if (!task) return display(list(name));
-    const key = `${task.name}${LINK_MARK}${session}`;
-    const run = (recording) => {
+    const id = history.state?.id;
+    const last = workspace.session;
+    const running = last?.task === task.name && !last.isDeleted ? last : null;
+    const run = (session) => {
       display(null, task.title);
-      workspace.open(key, task.create, recording);
+      if (session !== running) workspace.open(task.create, session);
+      remember(session);
     };
-    if (workspace.key === key) return display(null, task.title);
-    if (session === undefined) return run(new Recording(task.name));
+    if (running && running.id === id) return run(running);
+    if (link === undefined) {
+      if (running && !running.isShared && !id) return run(running);
+      const session = Session.resume(store, task.name, id);
+      return run(session.id === running?.id ? running : session);
+    }
     try {
-      const log = await logOf(session);
+      const log = await logOf(link);
       if (hash !== location.hash) return;
       if (taskOf(log) !== task.name) throw new Error("The link's session is of another lesson.");
-      // The whole text, so that no other link can pass for one that the visitor has agreed to.
-      const recording = new Recording(task.name, { id: session, log });
-      if (recording.isKnown) return run(recording);
-      display(previewView(task.title, log, hash.split(LINK_MARK)[0], () => run(recording)));
+      const runLink = () => run(Session.shared(store, task.name, log));
+      // The visitor has already pressed Run at this place in the history.
+      if (id) return runLink();
+      display(previewView(task.title, log, fragmentOfTask(task.name), runLink));
     } catch (error) {
       display([h("p", { class: "notice bad", role: "alert" }, error.message), ...list("")]);
     }
   };
-  addEventListener("hashchange", show);
+  // Unlike hashchange, this also reports a move between two sessions of one lesson.
+  addEventListener("popstate", show);
   await show();
 }

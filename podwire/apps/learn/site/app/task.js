@@ -1,9 +1,9 @@
 // The text and the buttons of a lesson or of the playground.
 
 import { Feedback, report, section } from "./feedback.js";
+import { fragmentOfTask } from "./link.js";
 import { h } from "./map/view/elements.js";
-import { commandBlock, prose } from "./prose.js";
-import { markSolved } from "./solved.js";
+import { commandBlock, prose, withLessonLinks } from "./prose.js";
 import { Steps } from "./steps.js";
 
 /**
@@ -48,17 +48,19 @@ function repairText(lesson, type) {
   ];
 }
 
-/** @type {(lesson: any, next: any, actions: Actions) => Task} */
-export function lessonTask(lesson, next, actions) {
+/** @type {(lesson: any, lessons: any[], actions: Actions) => Task} */
+export function lessonTask(lesson, lessons, actions) {
+  const next = lessons[lessons.indexOf(lesson) + 1];
   const { type } = actions;
   const feedback = new Feedback(actions, lesson.steps ? "Solution" : "One possible repair");
   const steps = lesson.steps && new Steps(lesson.steps, feedback, type);
   if (!steps) feedback.begin(lesson);
   const conclude = (text) => {
-    markSolved(lesson.name);
-    const href = `#${encodeURIComponent(next?.name ?? "")}`;
+    const href = fragmentOfTask(next?.name ?? "");
     const link = h("a", { href }, next ? `Next lesson: ${next.title}` : "All lessons");
-    const parts = [report(text), prose(lesson.explanation, type), h("p", {}, link)];
+    const names = lessons.map(({ name }) => name);
+    const explanation = withLessonLinks(lesson.explanation, names);
+    const parts = [report(text), prose(explanation, type), h("p", {}, link)];
     feedback.showResult("solved", steps ? "All steps are complete" : "Solved", parts);
   };
   return {
@@ -101,7 +103,7 @@ export function playgroundTask(network, networks, { type }) {
   const examples = Object.entries(PLAYGROUND_EXAMPLES).map(([title, commands]) =>
     section(title, commandBlock(commands, type)),
   );
-  const introduction = "The cluster starts healthy. Click a command to type it, or write your own.";
+  const introduction = "The cluster starts healthy. Try these commands, or write your own.";
   return {
     title: `Playground with ${network}`,
     start: { network },

@@ -1,15 +1,13 @@
 // The terminal, which xterm.js draws.
 
 import { h } from "./map/view/elements.js";
+import { scrollByTouch } from "./touch.js";
 // @ts-expect-error The export adds this file.
 import { FitAddon } from "./xterm/addon-fit.js";
 // @ts-expect-error The export adds this file.
 import { Terminal } from "./xterm/xterm.js";
 
 const SCROLLBACK_LINES = 5000;
-// Ctrl+K and Ctrl+U.
-const ERASE_LINE = "\x0b\x15";
-const INTERRUPT = "\x03";
 
 /**
  * @param {(data: string) => void} onInput
@@ -29,12 +27,8 @@ export function terminalView(onInput, onResize) {
   });
   const fit = new FitAddon();
   terminal.loadAddon(fit);
-  // Whether the shell has the first lines of a clicked command, and waits for its last one.
-  let isIncomplete = false;
-  terminal.onData((data) => {
-    if (data.includes("\r") || data.includes(INTERRUPT)) isIncomplete = false;
-    onInput(data);
-  });
+  terminal.onData(onInput);
+  scrollByTouch(screen, terminal);
   const reportSize = () => onResize({ columns: terminal.cols, rows: terminal.rows });
   terminal.onResize(reportSize);
   // The browser handles Ctrl+V, Ctrl+C while text is selected, and Tab with Shift or after Escape.
@@ -70,12 +64,7 @@ export function terminalView(onInput, onResize) {
       terminal.dispose();
       element.remove();
     },
-    /** Replaces the line that is being typed, and does not press Enter. */
-    type(text) {
-      onInput(isIncomplete ? INTERRUPT : ERASE_LINE);
-      terminal.paste(text);
-      isIncomplete = text.includes("\n");
-      terminal.focus();
-    },
+    press: (key) => terminal.input(key),
+    showPrompt: () => terminal.scrollToBottom(),
   };
 }

@@ -1,7 +1,8 @@
 // The terminals of a cluster, of which one is visible, and their tabs.
 
-import { h } from "./map/view/elements.js";
+import { h, setText } from "./map/view/elements.js";
 import { terminalView } from "./terminal.js";
+import { touchKeys } from "./touch.js";
 
 // As in podwire.apps.browser.core.input_log.
 const MAX_TERMINALS = 4;
@@ -17,7 +18,9 @@ export class Terminals {
   #close = this.#button("close-terminal", "×", "Close this terminal", () =>
     this.#send("close", { terminal: this.#current }),
   );
-  element = h("div", { class: "terminals" });
+  #waiting = h("p", { id: "waiting-commands", role: "status" });
+  #keys = touchKeys((key) => this.view.press(key));
+  element = h("div", { class: "terminals" }, this.#waiting, this.#keys);
   tabs = h("div", { class: "terminal-tabs", role: "group", "aria-label": "Terminals" });
 
   /** @param {(type: string, fields: object) => void} send Sends a message to the cluster. */
@@ -30,6 +33,20 @@ export class Terminals {
   reset() {
     for (const number of [...this.#open.keys()].filter(Boolean)) this.closed(number);
     this.#open.get(0)?.view.reset();
+    this.showWaiting(0);
+  }
+
+  /** Has the shell type a command as soon as its line is empty, without pressing Enter. */
+  offer(text) {
+    this.#send("offer", { text, terminal: this.#current });
+    this.view.showPrompt();
+    this.view.focus();
+  }
+
+  /** Says how many clicked commands have not been typed yet. */
+  showWaiting(count) {
+    const subject = count === 1 ? "1 clicked command waits" : `${count} clicked commands wait`;
+    setText(this.#waiting, count ? `${subject} for an empty prompt.` : "");
   }
 
   opened(number) {
@@ -40,7 +57,7 @@ export class Terminals {
     const name = String(number + 1);
     const tab = this.#button(`terminal-${name}`, name, `Terminal ${name}`, () => this.#show(number));
     this.#open.set(number, { view, tab });
-    this.element.append(view.element);
+    this.#waiting.before(view.element);
     this.#show(number === this.wanted ? number : this.#current);
   }
 

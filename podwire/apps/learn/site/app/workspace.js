@@ -3,22 +3,32 @@
 import { clockText } from "./clock.js";
 import { Cluster } from "./cluster.js";
 import { openEditor } from "./editor.js";
+import { linkOf } from "./link.js";
 import { h, setText } from "./map/view/elements.js";
 import { splitter } from "./splitter.js";
 import { Terminals } from "./terminals.js";
+
+// The browser reads a download's blob soon after the click.
+const DOWNLOAD_MS = 60_000;
+
+function download({ log, task }) {
+  const text = `${JSON.stringify(log, null, 1)}\n`;
+  const href = URL.createObjectURL(new Blob([text], { type: "application/json" }));
+  h("a", { href, download: `podwire-${task.replaceAll("/", "-")}.json` }).click();
+  setTimeout(() => URL.revokeObjectURL(href), DOWNLOAD_MS);
+}
 
 const button = (id, text, title, onclick) =>
   h("button", { type: "button", id, title, onclick }, text);
 
 export class Workspace {
-  // Identifies the task that runs, with the link that it came from.
-  key = "";
+  /** @type {import("./work/session.js").Session} Null until a task is opened. */
+  session = /** @type {any} */ (null);
+  #onSessionChange;
   /** @type {(actions: import("./task.js").Actions) => import("./task.js").Task} */
   #createTask = () => /** @type {any} */ (null);
   /** @type {import("./task.js").Task | null} */
   #task = null;
-  /** @type {import("./recording.js").Recording} */
-  #recording = /** @type {any} */ (null);
   // Whether the log has something to undo, and whether the cluster has inputs that the log lacks.
   #canUndo = false;
   #isLogFull = false;
@@ -28,28 +38,30 @@ export class Workspace {
     ready: () => this.#showCluster(),
     failed: ({ text }) => this.#showFailure(text),
     log: ({ log, canUndo }) => {
-      this.#recording.replace(log);
+      this.session.replayed(log);
       const typed = log.inputs.filter(({ type }) => ["command", "line", "open"].includes(type));
       this.#terminals.wanted = typed.at(-1)?.terminal ?? 0;
       this.#logChanged(canUndo);
     },
     recorded: ({ input, canUndo }) => {
-      this.#recording.add(input);
+      this.session.add(input);
       this.#logChanged(this.#canUndo || canUndo);
     },
-    "end-of-log": ({ end }) => this.#recording.setEnd(end),
+    "end-of-log": ({ end }) => this.session.setEnd(end),
     unrecorded: () => this.#showFullLog(),
     diverged: ({ text }) => this.#notify("bad", `${text} All inputs were replayed, and are kept.`),
     output: ({ terminal, data }) => this.#terminals.write(terminal, data),
     opened: ({ terminal }) => this.#terminals.opened(terminal),
     closed: ({ terminal }) => this.#terminals.closed(terminal),
-    checked: (result) => this.#task?.onChecked?.(result),
+    waiting: ({ count }) => this.#terminals.showWaiting(count),
+    checked: (result) => {
+      if (result.solved) this.session.solved();
+      this.#task?.onChecked?.(result);
+    },
     revealed: (message) => this.#task?.onRevealed?.(message),
     clock: ({ seconds }) => setText(this.#clock, clockText(seconds)),
     paused: ({ isPaused }) => this.#showPause(isPaused),
-    edit: (file) => {
-      this.#closeEditor = openEditor(file, (text) => this.#cluster.send("edited", { text }));
-    },
+    edit: (file) => this.#edit(file),
     edited: () => this.#closeEditor(),
     skipped: () => (this.#skip.disabled = false),
   });
@@ -71,12 +83,14 @@ export class Workspace {
   );
   #link = button("copy-link", "Copy link", "Copy a link to this cluster", () => this.#copyLink());
   #save = button("save-file", "Save file", "Save this session, to keep it or hand it in", () =>
-    this.#recording.download(),
+    download(this.session),
   );
 
-  constructor() {
+  /** @param {(session: import("./work/session.js").Session) => void} onSessionChange */
+  constructor(onSessionChange) {
+    this.#onSessionChange = onSessionChange;
     const restart = button("restart", "Restart", "Begin again with a new cluster", () => {
-      this.#recording.restart();
+      this.session.restart();
       this.#start();
     });
     const buttons = [this.#skip, this.#undo, restart, this.#link, this.#save];
@@ -94,30 +108,25 @@ export class Workspace {
       splitter(this.element, "vertical", "Width of the task", 47),
       this.#map,
     );
-    document.addEventListener("visibilitychange", () => this.#recording?.save());
-    addEventListener("pagehide", () => this.#recording?.save());
-    addEventListener("storage", (event) => {
-      if (!this.#recording?.noticeOtherTab(event)) return;
-      const advice = "Use “Save file” to keep this one, or enter a command to make it the last.";
-      this.#notify("bad", `Another tab has this lesson too, and only the last is kept. ${advice}`);
-    });
-    addEventListener("beforeunload", (event) => {
-      const { isUnsaved, isOverwritten } = this.#recording ?? {};
-      if (isUnsaved || isOverwritten || this.#isLogFull) event.preventDefault();
-    });
+    document.addEventListener("visibilitychange", () => this.session?.saveEnd());
+    addEventListener("pagehide", () => this.session?.saveEnd());
+    addEventListener("beforeunload", (event) => this.#isLogFull && event.preventDefault());
   }
 
-  /** Starts a task in place of the current one, and replays its recording. */
-  open(key, createTask, recording) {
-    this.#recording?.save();
-    [this.key, this.#createTask, this.#recording] = [key, createTask, recording];
+  /** Starts a task in place of the current one, and replays its session. */
+  open(createTask, session) {
+    this.session?.saveEnd();
+    [this.#createTask, this.session] = [createTask, session];
     this.#start();
+    if (!session.hasLaterShared) return;
+    const text = "You also have a later session here, which began with a link or a file.";
+    this.#notify("", text, h("a", { href: "#" }, "Your sessions"));
   }
 
   /** Starts the cluster. The task is new, because the replay's messages restore its state. */
   #start(undo = false) {
     const task = this.#createTask({
-      type: (command) => this.#terminals.view.type(command),
+      type: (command) => this.#terminals.offer(command),
       check: () => this.#cluster.send("check"),
       reveal: (what) => this.#cluster.send("reveal", { what }),
     });
@@ -132,42 +141,60 @@ export class Workspace {
     this.#showProgress({ text: "Starting…" });
     const note = h("p", { class: "soft" }, "The whole cluster runs in this tab.");
     this.#map.replaceChildren(h("div", { class: "loading" }, this.#step, this.#progress, note));
-    const { log } = this.#recording;
-    this.#cluster.start({ ...task.start, ...(log && { log, undo }) });
+    const { log } = this.session;
+    // A cluster without inputs starts faster than it replays.
+    const isNew = !log || (log.inputs?.length === 0 && !this.session.isShared);
+    this.#cluster.start({ ...task.start, ...(!isNew && { log, undo }) });
+    this.#sessionChanged();
   }
 
   #setState(state) {
     this.element.dataset.state = state;
     this.#closeEditor();
     this.#skip.disabled = this.#link.disabled = state !== "running";
-    this.#save.disabled = !this.#recording.log;
+    this.#save.disabled = !this.session.log;
     // If a replay fails or does not end, undoing may remove the input that causes that.
-    this.#canUndo = Boolean(this.#recording.log?.inputs?.length);
+    this.#canUndo = Boolean(this.session.log?.inputs?.length);
     this.#undo.disabled = !this.#hasUndo();
     this.#task?.onRunning?.(state === "running");
   }
 
   #hasUndo() {
-    return this.#canUndo || this.#recording.canUndoRestart;
+    return this.#canUndo || this.session.canUndoRestart;
   }
 
   #logChanged(canUndo) {
     this.#canUndo = canUndo;
     this.#undo.disabled = !this.#hasUndo();
     this.#save.disabled = false;
-    if (!this.#recording.isUnsaved) return;
-    this.#notify("bad", "This browser cannot store the session. Use “Save file” before you leave.");
+    this.#sessionChanged();
+  }
+
+  #sessionChanged() {
+    this.#onSessionChange(this.session);
+    if (!this.session.isUnsaved) return;
+    const advice = "Use “Save file” before you leave, or delete sessions in the list of lessons.";
+    this.#notify("bad", `This browser cannot store the session. ${advice}`);
+  }
+
+  #edit(file) {
+    const keepDraft = (text) => {
+      this.session.keepDraft(file, text);
+      this.#sessionChanged();
+    };
+    const finish = (text) => this.#cluster.send("edited", { text });
+    this.#closeEditor = openEditor(file, this.session.draftOf(file), keepDraft, finish);
   }
 
   #undoLast() {
-    if (!this.#canUndo) this.#recording.undoRestart();
+    if (!this.#canUndo) this.session.undoRestart();
     this.#start(this.#canUndo);
   }
 
   async #copyLink() {
     let link;
     try {
-      link = await this.#recording.link();
+      link = await linkOf(this.session.log);
     } catch (error) {
       return this.#notify("bad", error.message);
     }
@@ -221,7 +248,7 @@ export class Workspace {
 
   #showFailure(text) {
     this.#setState("failed");
-    const advice = this.#recording.log
+    const advice = this.session.log
       ? "Your session is kept: a reload tries it again, and Restart begins a new one."
       : "Press Restart to try again.";
     const parts = [
