@@ -59,6 +59,11 @@ class Console(Display):
         # The last of them, until the user presses a key.
         self._last_offer = ""
 
+    @property
+    def line(self) -> str:
+        """What the user has typed and not entered yet."""
+        return self._editor.line
+
     def print(self, text: str) -> None:
         """Show a program's output, in front of the line that is being typed."""
         if not self._editor.is_blank:

@@ -14,6 +14,7 @@ To the page:
 - the input log: ``log`` {log, canUndo}, then ``recorded`` {input, canUndo}, ``end-of-log`` {end},
   ``unrecorded`` if it is full, and ``diverged`` {text} if its replay differed
 - ``output`` {data, terminal}, ``opened`` and ``closed`` {terminal}
+- ``typing`` {lines}, the text of each terminal that has not been entered yet
 - ``waiting`` {count}, the clicked commands that have not been typed yet
 - ``clock`` {seconds}, ``paused`` {isPaused}, ``skipped``, ``revealed`` {what}, ``edit``
   {name, text} and ``edited``

@@ -64,6 +64,7 @@ class Workspace:
         self._reported_seconds: int | None = None
         self._reported_output: Digest | None = None
         self._reported_waiting = 0
+        self._reported_lines: dict[int, str] = {}
         self._run = Run(pacer, self._log, lesson, self, edits=bool(start.get("edits")))
 
     def _read_log(self, start: dict[str, Any]) -> InputLog:
@@ -150,10 +151,7 @@ class Workspace:
             if is_new_second or end.output != self._reported_output:
                 self._reported_output = end.output
                 self._send("end-of-log", end=moment_to_json(end))
-            waiting = sum(len(console.offered) for console in self._consoles.values())
-            if waiting != self._reported_waiting:
-                self._reported_waiting = waiting
-                self._send("waiting", count=waiting)
+            self._report_typing()
             events, self._held = self._held, []
             for kind, fields in events:
                 if kind == "checked" and self._doubts_checks:
@@ -162,6 +160,17 @@ class Workspace:
         elif is_new_second and (total_ms := self._log.end.at_ms):
             text = f"Replaying {clock_text(elapsed_ms)} of {clock_text(total_ms)}"
             self._send("progress", text=text, done=elapsed_ms, total=total_ms)
+
+    def _report_typing(self) -> None:
+        """Send the changes of what is on its way to the shells, and thus not in the log."""
+        waiting = sum(len(console.offered) for console in self._consoles.values())
+        if waiting != self._reported_waiting:
+            self._reported_waiting = waiting
+            self._send("waiting", count=waiting)
+        lines = {number: console.line for number, console in self._consoles.items() if console.line}
+        if lines != self._reported_lines:
+            self._reported_lines = lines
+            self._send("typing", lines=lines)
 
     def take_output(self) -> list[tuple[int, str]]:
         """Return the text that the page has not received yet, with its terminal."""

@@ -65,8 +65,8 @@ DIVERGING_WORKER = """onmessage = ({ data }) => {
   if (data.type === "start") postMessage({ ...failed, hasDiverged: true });
   if (data.type === "check") postMessage(failed);
 };"""
-# Keeps a log as the real worker does.  Each typed key is a command, "r" is the repair, and "e" opens
-# the editor.
+# Keeps a log as the real worker does.  Each typed key is a command, "r" is the repair, and "e"
+# opens the editor.
 RECORDING_WORKER = """let log;
 const apply = ({ type, text }, index) => {
   const solved = log.inputs.slice(0, index).some((each) => each.text === "r");
@@ -199,8 +199,12 @@ async def open_elsewhere(page: Page, profile: Path) -> None:
         await until_replayed(other)
         assert await state_of(other) == await state_of(page)
         assert await other.evaluate("localStorage.length") == 0
+        await other.click(".console:not(.behind) .xterm-screen")
+        await other.call("Input.insertText", text="not entered #")
+        await other.until("Object.values(localStorage).join().includes('not entered #')", WAIT_S)
         await other.click("#undo")
         await until_replayed(other)
+        await other.until(f"{SCREEN}.trim().endsWith('not entered #')", WAIT_S)
         assert await other.evaluate("document.querySelector('#result').dataset.state") == "failed"
         assert other.errors == []
 

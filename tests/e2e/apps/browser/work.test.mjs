@@ -154,6 +154,15 @@ test("a draft belongs to its file, until the editor is closed", () => {
   assert.equal(tab.press("cancel").reload().session.draftOf(file), "a");
 });
 
+test("a line that was not entered outlasts a closed tab, Restart and Undo", () => {
+  const tab = new Tab();
+  tab.session.keepLines({ 0: "kubectl get" });
+  assert.deepEqual(new Tab(tab.lasting).session.lines, { 0: "kubectl get" });
+  tab.type("kubectl get pods").session.keepLines({ 0: "first", 1: "second" });
+  assert.deepEqual(tab.restart().session.lines, { 0: "first" });
+  assert.deepEqual(tab.undo().session.lines, { 0: "first", 1: "second" });
+});
+
 for (const isFull of [false, true]) {
   test(`all that version 1 stored opens, in a storage that is ${isFull ? "" : "not "}full`, () => {
     const stored = (name, text) => [`podwire-session:/course/${name}`, JSON.stringify(logOf(text))];

@@ -42,6 +42,13 @@ export class Workspace {
       const typed = log.inputs.filter(({ type }) => ["command", "line", "open"].includes(type));
       this.#terminals.wanted = typed.at(-1)?.terminal ?? 0;
       this.#logChanged(canUndo);
+      for (const [terminal, data] of Object.entries(this.session.lines)) {
+        this.#cluster.send("input", { data, terminal: Number(terminal) });
+      }
+    },
+    typing: ({ lines }) => {
+      this.session.keepLines(lines);
+      this.#sessionChanged();
     },
     recorded: ({ input, canUndo }) => {
       this.session.add(input);

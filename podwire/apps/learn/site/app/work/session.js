@@ -53,7 +53,8 @@ export class Session {
    */
   static resume(store, task, id) {
     const entries = store.all().filter((each) => each.task === task);
-    const isOwnWork = (each) => !each.isShared && (inputsOf(each).length > 0 || each.previous);
+    const isOwnWork = (each) =>
+      !each.isShared && (inputsOf(each).length > 0 || each.previous || each.lines?.[0]);
     const entry =
       entries.find((each) => each.id === id) ??
       entries.find(isOwnWork) ??
@@ -91,6 +92,10 @@ export class Session {
 
   get isDeleted() {
     return !this.isUntouched && this.#store.get(this.id) === null;
+  }
+
+  get lines() {
+    return this.#entry.lines ?? {};
   }
 
   get isUnsaved() {
@@ -155,6 +160,12 @@ export class Session {
     if (!this.#store.save(this.#entry) && this.isUnsaved) this.#store.hold(this.#entry);
   }
 
+  keepLines(lines) {
+    if (JSON.stringify(lines) === JSON.stringify(this.lines)) return;
+    this.#entry.lines = lines;
+    this.#change();
+  }
+
   /** Returns the text with which the editor opens a file. */
   draftOf({ name, text }) {
     const { draft } = this.#entry;
@@ -180,6 +191,8 @@ export class Session {
 
   #turnTo(entry) {
     if (inputsOf(this.#entry).length === 0 && this.#isCurrent()) this.#store.remove(this.id);
+    // Only the first terminal exists in every session.
+    if (this.lines[0]) entry.lines = { ...entry.lines, 0: this.lines[0] };
     this.#entry = entry;
     this.#change();
   }

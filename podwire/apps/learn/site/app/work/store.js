@@ -13,6 +13,7 @@
  * @property {boolean} isShared Whether it goes back to a link or a file.
  * @property {number} given How many of its first inputs came from that link or file.
  * @property {string} [previous] The session to which Undo returns after Restart.
+ * @property {Record<string, string>} [lines] By terminal, what is typed but not entered yet.
  * @property {{name: string, original: string, text: string}} [draft] The editor's unsaved text.
  */
 
