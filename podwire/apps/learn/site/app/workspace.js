@@ -40,7 +40,8 @@ export class Workspace {
     log: ({ log, canUndo }) => {
       this.session.replayed(log);
       const typed = log.inputs.filter(({ type }) => ["command", "line", "open"].includes(type));
-      this.#terminals.wanted = typed.at(-1)?.terminal ?? 0;
+      const [unfinished] = Object.keys(this.session.lines);
+      this.#terminals.wanted = Number(unfinished ?? typed.at(-1)?.terminal ?? 0);
       this.#logChanged(canUndo);
       for (const [terminal, data] of Object.entries(this.session.lines)) {
         this.#cluster.send("input", { data, terminal: Number(terminal) });
