@@ -21,6 +21,7 @@ from podwire.diagnosis.core.datapath.service_duplicates import (
     check_service_duplicates,
     explain_service_duplicate,
 )
+from podwire.diagnosis.core.datapath.suspects import is_cleared
 from podwire.diagnosis.core.dns.clients import check_clients
 from podwire.diagnosis.core.dns.lookups import explain_lookup
 from podwire.diagnosis.core.dns.names import check_aliases
@@ -214,9 +215,13 @@ def _root_cause(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 
 def _first_explanation(attempt: Attempt, evidence: Evidence) -> Finding | None:
+    # ``explain_deviation`` weighs the trials; what it clears must not return as an obstacle.
+    are_tried = False
     for explainer in EXPLAINERS:
-        if finding := explainer(attempt, evidence):
+        finding = explainer(attempt, evidence)
+        if finding and not (are_tried and is_cleared(finding, attempt, evidence)):
             return finding
+        are_tried = are_tried or explainer is explain_deviation
     return None
 
 
@@ -234,7 +239,8 @@ def _obstacle_between(attempt: Attempt, evidence: Evidence) -> Finding | None:
         if not target_node:
             continue
         has_crossed = any(step["node"] == target_node for step in exchange.steps)
-        if finding := why_unreachable(evidence, attempt.client.node, target_node, has_crossed):
+        finding = why_unreachable(evidence, attempt.client.node, target_node, has_crossed)
+        if finding and not is_cleared(finding, attempt, evidence):
             return finding
     return None
 
@@ -250,7 +256,7 @@ def _related_check(attempt: Attempt, evidence: Evidence) -> Finding | None:
         return None
     subjects = _involved(attempt, failed, evidence)
     for finding in diagnose(evidence):
-        if finding.subject in subjects:
+        if finding.subject in subjects and not is_cleared(finding, attempt, evidence):
             return finding
     return None
 

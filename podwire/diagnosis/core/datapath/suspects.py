@@ -5,7 +5,8 @@ needed, which count as LIKELY.  In a *trial*, the nodes walk the flow without a 
 
 - A user's route, ip rule or address is always tried, as its remedy would delete it.  If the flow
   gets no further (``progress.py``), not even without other such suspects, it is cleared.
-  It stays if the cluster has no path of its own for the packet: it is then wrong, not superfluous.
+  It stays only if the cluster has no path of its own for the packet, and the packet is seen to go
+  astray by it: it is then wrong, not superfluous.
 - For the others, the command that made them is suspended, if they have rivals or can be cleared.
   A failed trial clears only a TTL or a POSSIBLE sysctl; what is missing remains a fault.
 
@@ -24,7 +25,7 @@ from __future__ import annotations
 
 import math
 from dataclasses import replace
-from itertools import chain, combinations
+from itertools import chain, combinations, dropwhile
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.datapath import foreign_rules, removals, user_addresses
@@ -151,8 +152,14 @@ def _is_only_path(suspect: Suspect, loss: Loss) -> bool:
     """Return whether a suspect has misdirected a packet that only a user's routes can deliver."""
     if suspect.guilt < Guilt.LIKELY:
         return False
-    clients = {machine.name for machine in loss.evidence.topology.of_kind("client")}
-    return suspect.place.node in clients or user_addresses.is_added(loss.target, loss.evidence)
+    if user_addresses.is_added(loss.target, loss.evidence):
+        return True
+    topology, client = loss.evidence.topology, suspect.place.node
+    if client not in {machine.name for machine in topology.of_kind("client")}:
+        return False
+    # A client's route has done its job if a node gets the packet, which it can route by itself.
+    later = dropwhile(lambda name: name != client, (step["node"] for step in loss.steps))
+    return {machine.name for machine in topology.of_kind("node")}.isdisjoint(later)
 
 
 def _groups(suspects: Sequence[Suspect]) -> list[tuple[Suspect, ...]]:
@@ -163,11 +170,14 @@ def _groups(suspects: Sequence[Suspect]) -> list[tuple[Suspect, ...]]:
     return [*pairs, tuple(deletable)] if len(deletable) > 2 else pairs
 
 
-def is_cleared(finding: Finding, attempt: Attempt, loss: Loss) -> bool:
-    """Return whether a trial has shown that a packet is lost without what a remedy deletes, too."""
+def is_cleared(finding: Finding, attempt: Attempt, evidence: Evidence) -> bool:
+    """Return whether trials show that an attempt gets no further without what a remedy deletes."""
     removal = removal_of(finding)
-    effect = removal and loss.evidence.undo_repairs.get((_flow_of(attempt, loss), removal))
-    return effect is not None and effect <= Effect.NONE
+    if removal is None:
+        return False
+    flows = (_flow_of(attempt, loss) for loss in losses_of(attempt, evidence))
+    effects = [evidence.undo_repairs.get((flow, removal)) for flow in flows]
+    return bool(effects) and all(each is not None and each <= Effect.NONE for each in effects)
 
 
 def prime_suspect(attempt: Attempt, loss: Loss) -> Suspect | None:

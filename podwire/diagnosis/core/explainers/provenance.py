@@ -70,7 +70,8 @@ def _cause(attempt: Attempt, loss: Loss, evidence: Evidence) -> Finding | None:
         return None
     diverted = foreign_rules.diverting(loss, evidence, suspect.age_s if suspect else math.inf)
     # A rule that has chosen the packet's destination is part of its failure in any case.
-    if diverted and (foreign_rules.is_redirected(loss) or not is_cleared(diverted, attempt, loss)):
+    is_redirected = foreign_rules.is_redirected(loss)
+    if diverted and (is_redirected or not is_cleared(diverted, attempt, evidence)):
         return diverted
     return _finding(loss, suspect, evidence) if suspect else None
 
