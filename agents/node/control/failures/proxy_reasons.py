@@ -64,6 +64,12 @@ def proxy_reasons(services: Services, question: Question) -> Iterator[Reason]:
         elif result.is_forwarded and actual.is_masqueraded and not result.is_masqueraded:
             so = f"kube-proxy masquerades connections to {name}, and policies see a node's address"
             yield edit.reason("policy-masquerade", so)._replace(is_detail=True)
+        elif actual.is_forwarded and result.is_masqueraded and not actual.is_masqueraded:
+            so = (
+                f"kube-proxy does not masquerade connections from {question.source} to {name}, "
+                "and replies bypass the node that translated the request"
+            )
+            yield edit.reason("untranslated-reply", so)._replace(is_detail=True)
     pool = next((each for each in services.network_ranges if source in each), None)
     if pool and node.cluster_cidr and actual.is_masqueraded:
         corrected = replace(node, cluster_cidr=pool)

@@ -186,6 +186,8 @@ def _cause_of_drop(loss: Loss, end: Step) -> Finding | None:
         return _broken_link(loss, end)
     if loss.reason == "bad_checksum":
         return _bad_checksum(loss, end)
+    if loss.is_reply:
+        return _untranslated_reply(loss, end)
     if loss.reason == "no_socket":
         return _no_socket(loss, end)
     return None
@@ -240,23 +242,36 @@ def _bad_checksum(loss: Loss, drop: Step) -> Finding | None:
 
 
 def _no_socket(loss: Loss, drop: Step) -> Finding | None:
-    """Explain a request to the client's own loopback address, or a reply from a wrong source."""
-    place, header, dialed = loss.place, drop["header"], loss.exchange.address
-    if not loss.is_reply and ip_address(header["dst"]).is_loopback:
+    """Explain a request to the client's own loopback address."""
+    place, header = loss.place, drop["header"]
+    if ip_address(header["dst"]).is_loopback:
         cause = (
             f"Nothing listens on {header['protocol'].upper()} port {header['dport']} in {place}; "
             f"{header['dst']} is the client itself"
         )
         remedy = "Use the name of the server's Service, or start a server on this port"
         return place.finding(FindingKind.NO_LISTENER, Depth.WORKLOAD, cause, remedy)
-    if loss.is_reply and not drop["outer"] and header["src"] != dialed:
-        cause = (
-            f"The reply reaches {place} from {header['src']} instead of {dialed}: it bypasses "
-            "the conntrack entry that translated the request"
-        )
-        remedy = "Make the reply return the way the request came, or masquerade the request"
-        return place.finding(FindingKind.UNTRANSLATED_REPLY, Depth.KERNEL, cause, remedy)
     return None
+
+
+def _untranslated_reply(loss: Loss, end: Step) -> Finding | None:
+    """Explain a reply that the client rejects because it still has the endpoint's address."""
+    place, source, dialed = loss.place, end["header"]["src"], loss.exchange.address
+    if loss.reason not in ("no_socket", "martian") or end["outer"] or source == dialed:
+        return None
+    requests = loss.journey.going("request")
+    if requests and place_of(requests[0]) != place.key:
+        return None  # a later machine may still translate it
+    cause = f"The reply reaches {place} from {source} instead of {dialed}: it bypasses "
+    translator = next((step["node"] for step in requests if step["event"] == "dnat"), "")
+    if translator and all(step["node"] != translator for step in loss.journey.going("reply")):
+        cause += f"{translator}, which translated the request"
+        if all(step["event"] != "snat" for step in requests):
+            cause += " without masquerading it"
+    else:
+        cause += "the conntrack entry that translated the request"
+    remedy = "Make the reply return the way the request came, or masquerade the request"
+    return place.finding(FindingKind.UNTRANSLATED_REPLY, Depth.KERNEL, cause, remedy)
 
 
 def _wrong_neighbour(loss: Loss, state: Literal["permanent", "stale"]) -> Finding | None:

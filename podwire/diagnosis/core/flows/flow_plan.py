@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.model.families import only, version_of
-from podwire.diagnosis.core.services.addresses import node_at
+from podwire.diagnosis.core.services.addresses import is_within, node_at
 from podwire.diagnosis.core.services.closed_host_ports import is_meant_to_serve
 from podwire.diagnosis.core.services.pods import is_ready
 from podwire.diagnosis.core.services.proxy_pods import backends
@@ -199,6 +199,8 @@ class _Plan:
         yield from self._to_backends()
         routed = [each for each in frontends.external if each.address not in self._unemulated]
         yield from self._to_services(self._outside, routed)
+        for client in self._outside:
+            yield from self._to_services([client], self._routed_by(client, frontends.internal))
         yield from self._to_services(self._nodes, frontends.internal + frontends.external)
         yield from self._to_host_ports()
         yield from _sample(self._nodes, pod_ports)
@@ -225,6 +227,16 @@ class _Plan:
         ]
         nodes = [_ping(node.source) for node in self._nodes]
         return Ends(self._outside, self._nodes, self._pods, services, pods, nodes)
+
+    def _routed_by(self, client: _Client, targets: Sequence[_Target]) -> list[_Target]:
+        """Return the targets for which a user has given a client a route through a node."""
+        nodes = {node.source for node in self._nodes}
+        prefixes = [
+            each["subject"]
+            for each in self._evidence.nodes[client.node]["namespaces"][0]["deviations"]
+            if each["kind"] == "foreign-route" and not nodes.isdisjoint(each["found"].split())
+        ]
+        return [e for e in targets if any(is_within(e.address, prefix) for prefix in prefixes)]
 
     def _is_from_system_pod(self, flow: Flow) -> bool:
         return namespace_of(self._evidence.pods_by_address[flow.source]) == "kube-system"
