@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, Literal
 from podwire.diagnosis.core.datapath import checks
 from podwire.diagnosis.core.datapath.loss import losses_of
 from podwire.diagnosis.core.explainers.oversized_packets import explain_too_big
+from podwire.diagnosis.core.model.attempt import UNANSWERED
 from podwire.diagnosis.core.model.finding import (
     Depth,
     Finding,
@@ -27,6 +28,7 @@ from podwire.diagnosis.core.model.obstacle import heal_all
 from podwire.diagnosis.core.packets.journey import journey_of, place_of
 from podwire.diagnosis.core.packets.step_texts import duration
 from podwire.diagnosis.core.services.addresses import services_at
+from podwire.diagnosis.core.services.pod_duplicates import shared_with_devices
 from podwire.diagnosis.core.views.objects import machine_of
 from podwire.diagnosis.core.views.places import machine_with, place_at, place_with
 from podwire.emulator.kube.client.announcements import announcing_node
@@ -424,9 +426,15 @@ def _lossy_qdisc(loss: Loss, place: NetworkNamespace) -> Finding | None:
 
 
 def explain_duplicate(attempt: Attempt, evidence: Evidence) -> Finding | None:
-    """Explain that the target's address is ambiguous, even if one of its owners responded."""
-    findings = checks.duplicates(evidence)
+    """Explain that the target's address is ambiguous, even if one of its owners responded.
+
+    The address of a client's pod counts only if the client has got no response.
+    """
+    of_pods = evidence.derived(shared_with_devices)
+    findings = checks.duplicates(evidence) | of_pods
     for address in _addresses_of(attempt.exchanges):
         if address in findings:
             return findings[address]
+    if attempt.client.pod and any(each.result in UNANSWERED for each in attempt.exchanges):
+        return of_pods.get(attempt.client.ip)
     return None

@@ -1,4 +1,4 @@
-"""Finds running pods that have the same address, on any pod network.
+"""Finds running pods whose address another pod or a node's device has too, on any pod network.
 
 It compares the kernels of the nodes that respond, not the pods' statuses.  A status keeps its
 address after the pod has finished, its sandbox is gone or its node has died, and another pod may
@@ -14,8 +14,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, Removal, removing
+from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.views.objects import label, listed, machine_of
-from podwire.diagnosis.core.views.places import NetworkNamespace
+from podwire.diagnosis.core.views.places import NetworkNamespace, places
 from podwire.emulator.base.commands import Command
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting, pod_ips
@@ -51,7 +52,8 @@ class _Holder(NamedTuple):
 
 
 def check_pod_duplicates(evidence: Evidence) -> Iterator[Finding]:
-    """Yield a finding for each pod's address that another pod has too."""
+    """Yield a finding for each pod's address that another pod or a node's device has too."""
+    yield from evidence.derived(shared_with_devices).values()
     for address, holders in evidence.derived(_by_address).items():
         owners = [holder for holder in holders if holder.is_assigned]
         if not owners:
@@ -67,6 +69,29 @@ def duplicate_at(address: str, evidence: Evidence) -> Finding | None:
     """Return the finding for an address if the network plugin has given it to several pods."""
     owners = [each for each in evidence.derived(_by_address).get(address, ()) if each.is_assigned]
     return _assigned_twice(owners) if len({owner.place.key for owner in owners}) > 1 else None
+
+
+def shared_with_devices(evidence: Evidence) -> dict[str, Finding]:
+    """Return a finding for each pod's address that a daemon has also put on a device, like tunl0.
+
+    One that a user has added to a device is a deviation, whose remedy deletes it.
+    """
+    findings, holders = {}, evidence.derived(_by_address)
+    for machine in (place for place in places(evidence) if place.is_machine):
+        for device in machine.state["devices"]:
+            for address in (each.partition("/")[0] for each in device["addresses"]):
+                owners = [each for each in holders.get(address, ()) if each.is_assigned]
+                if not owners or address in added_addresses(machine):
+                    continue
+                findings[address] = owners[0].place.finding(
+                    FindingKind.DUPLICATE_ADDRESS,
+                    Depth.KERNEL,
+                    f"Pod {owners[0]} has the address {address}, which {device['name']} of "
+                    f"{machine} has too",
+                    _remedy(owners),
+                    so=f"{machine} takes the packets for that pod for its own",
+                )
+    return findings
 
 
 def _by_address(evidence: Evidence) -> dict[str, list[_Holder]]:
@@ -117,7 +142,8 @@ def _remedy(owners: Sequence[_Holder]) -> str:
         if pod is None or is_deleting(pod):
             return f"Make sure that the kubelet of {owner.place.node} reaches the API server."
         commands.append(Command("kubectl delete pod", ("-n", namespace_of(pod), name_of(pod))))
-    return f"Recreate these pods with new addresses: {' && '.join(map(str, commands))}"
+    which = "these pods with new addresses" if owners[1:] else "the pod with a new address"
+    return f"Recreate {which}: {' && '.join(map(str, commands))}"
 
 
 def _added_later(intruder: _Holder, owner: _Holder) -> Finding:
