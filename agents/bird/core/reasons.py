@@ -58,6 +58,35 @@ def rejections(speaker: Speaker, ip: int, name_of: Callable[[int], str]) -> Iter
                 yield Rejection(net, "export to", name)
 
 
+class UnusableRoute(NamedTuple):
+    """A route that a peer has announced, and what BGP itself holds against it."""
+
+    net: Net
+    peer: str
+    reason: str
+
+
+def unusable_routes(
+    speaker: Speaker, ip: int, name_of: Callable[[int], str]
+) -> Iterator[UnusableRoute]:
+    """Yield the received routes that would carry packets to an address, if they were usable.
+
+    Peers routinely send a speaker's own routes back, so an invalid route counts only if it is more
+    specific than the best one.
+    """
+    best, host = best_route(speaker, ip), Net.of(Prefix.single(ip))
+    if best and not best[1].reachable:
+        yield UnusableRoute(best[0], name_of(best[1].channel.neighbor), "NEXT_HOP is unreachable")
+    shortest = best[0].length if best else 0
+    for peer in speaker.peers.values():
+        if peer.session is None or peer.config.channel(speaker.afi) is None:
+            continue
+        for key, reason in peer.exchange.channels[speaker.afi].invalid.items():
+            net = Net.from_key(speaker.afi, key)
+            if net.length > shortest and net.covers(host):
+                yield UnusableRoute(net, name_of(peer.config.neighbor), reason)
+
+
 def preference(speaker: Speaker, ip: int, name_of: Callable[[int], str]) -> str:
     """Return from which peers the speaker has routes to an address, the best first; or ""."""
     if (best := best_route(speaker, ip)) is None:

@@ -6,7 +6,8 @@ variables of calico-node describe.
 
 Enabling the mesh repairs almost any fault of a cluster whose users have configured their own
 peerings, but it takes their design apart.  It is therefore a last resort, as is a repair that
-breaks other traffic in the copy.
+breaks other traffic in the copy.  That such a repair would help does not make it the cause: if a
+speaker receives the route and rejects it, that is reported instead.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ import json
 from functools import cache, cached_property
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.bird.core.routes.update_receiver import OWN_AS_IN_PATH
 from podwire.agents.calico.cni.core.conf import resolve_pools
 from podwire.agents.calico.confd.core.services import EXCLUDE_LABEL
 from podwire.agents.calico.ipam.core.pools import (
@@ -32,7 +34,12 @@ from podwire.agents.calico.node.misconfigurations import foreign_address
 from podwire.agents.calico.node.replica import Loss, Replica, Scene
 from podwire.agents.calico.node.tunnel import KINDS
 from podwire.agents.calico.node.variable_reasons import felix_variable
-from podwire.agents.calico.resources.edits import REMOVE_RULE, guesses_for, replaces_design
+from podwire.agents.calico.resources.edits import (
+    REMOVE_RULE,
+    allowing_local_as,
+    guesses_for,
+    replaces_design,
+)
 from podwire.agents.calico.resources.kinds import (
     labels_of,
     parse_key,
@@ -72,6 +79,8 @@ if TYPE_CHECKING:
 MAX_NODES: Final = 6
 # For one batch of questions; each takes about 10 ms.
 MAX_REPLICAS: Final = 200
+# The largest numAllowedLocalASNumbers that is tried; a path rarely passes one AS more often.
+MAX_LOCAL_AS: Final = 3
 _OF_ROUTING: Final = (
     *("Node", "IPPool", "BGPConfiguration", "BGPPeer", "BGPFilter", "FelixConfiguration"),
 )
@@ -282,10 +291,21 @@ class Counterfactuals:
 
         repair = trials.best(self._repairs(resources, _OF_ROUTING, nodes, works), is_last_resort)
         after = self._replica(scene, resources, repair)
+
+        def accepting() -> Repair:
+            return _accepting(loss, resources, lambda x: works(x) and not breaks_traffic(x))
+
         if not repair or after is None:
-            return _felix_variable(scene, resources, check, loss)
+            if reason := _felix_variable(scene, resources, check, loss):
+                return reason
+            # Without any repair, the loss may be due only to what the replica leaves out.
+            return self._rejection(loss, repair) if (repair := accepting()) else None
         if is_last_resort(repair) and (reason := self._incomplete_design()):
             return reason
+        # Such a repair only gives the route another way around the speaker that rejects it.
+        is_bypass = _restores_mesh(resources, repair) or not repair[0].is_undo
+        if loss.rejection and is_bypass and is_last_resort(repair):
+            return self._rejection(loss, accepting())
         if not loss.kind or (loss.kind == "route-missing" and after.sessions - before.sessions):
             loss = Loss(_kind_of_session(repair[0]), _NO_SESSION, "")
         reason = self._reason(repair, _OF_ROUTING, loss)
@@ -301,6 +321,15 @@ class Counterfactuals:
             )
             return reason._replace(remedy=remedy, commands=())
         return reason
+
+    def _rejection(self, loss: Loss, repair: Repair) -> Reason:
+        """Report a rejected route as the cause; ``repair`` makes BIRD accept it, or is empty."""
+        cause = f"{loss.consequence}."
+        if reason := self._reason(repair, _OF_ROUTING, loss):
+            return reason._replace(cause=cause, remedy=repair[0].remedy)
+        remedy = "Correct that attribute where the route is announced, or the peering that gets it"
+        commands = (("kubectl", "get", "bgppeers.crd.projectcalico.org", "-o", "yaml"),)
+        return Reason(loss.kind, cause, remedy, commands, loss.effect)
 
     def _foreign_address(self, resources: Resources, repair: Repair, version: int) -> str:
         """Describe the BGP address that a repair replaces, in the words of its own node."""
@@ -392,6 +421,15 @@ class Counterfactuals:
         commands = commands_for(repair, min(each.name for each in self._machines.values()))
         subject = repair[0].key.kind, repair[0].key.name, ""
         return Reason(loss.kind, f"{cause}.", remedy_of(repair), commands, loss.effect, subject)
+
+
+def _accepting(loss: Loss, resources: Resources, works: Check) -> Repair:
+    """Return the smallest repair with which BIRD accepts a rejected route; empty without one."""
+    if loss.rejection == OWN_AS_IN_PATH:
+        for count in range(1, MAX_LOCAL_AS + 1):
+            if (guesses := allowing_local_as(resources, count)) and works(guesses):
+                return trials.fewest(guesses, works)
+    return ()
 
 
 def _felix_variable(

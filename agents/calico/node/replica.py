@@ -79,6 +79,8 @@ class Loss(NamedTuple):
     kind: str
     consequence: str
     effect: str
+    # Why BIRD cannot use a route that it has received, if that is what loses the packets.
+    rejection: str = ""
 
 
 class _Felix(NamedTuple):
@@ -351,13 +353,24 @@ class Replica:
     def _no_route(self, path: tuple[str, ...], ip: int) -> Loss:
         # A node without a route sends the packet to its gateway.
         name = path[-1] if path[-1] in self._speakers else path[0]
-        for machine, speaker in self._speakers.items():
-            # With VXLAN, felix writes the routes.
-            if machine not in self._felix or not self._felix[machine].state.vxlan_enabled:
-                for net, direction, peer in reasons.rejections(speaker, ip, self._name_of):
-                    consequence = f"BIRD rejects routes on {direction.split()[0]}"
-                    effect = f"{machine} rejects {net} on {direction} {peer}."
-                    return Loss("route-missing", consequence, effect)
+        # With VXLAN, felix writes the routes.
+        speakers = {
+            machine: speaker
+            for machine, speaker in self._speakers.items()
+            if machine not in self._felix or not self._felix[machine].state.vxlan_enabled
+        }
+        for machine, speaker in speakers.items():
+            for net, direction, peer in reasons.rejections(speaker, ip, self._name_of):
+                consequence = f"BIRD rejects routes on {direction.split()[0]}"
+                effect = f"{machine} rejects {net} on {direction} {peer}."
+                return Loss("route-missing", consequence, effect)
+        for machine, speaker in speakers.items():
+            # Off the path, only a reflector can keep a route from the machines on it.
+            if machine in path or any(each.rr_client for each in speaker.config.bgp):
+                for net, peer, why in reasons.unusable_routes(speaker, ip, self._name_of):
+                    consequence = f"BIRD rejects routes from {peer} ({why})"
+                    effect = f"{machine} receives {net} from {peer}, and does not use it."
+                    return Loss("route-missing", consequence, effect, why)
         effect = f"{name} has no route to {format_ip(ip)}."
         return Loss("route-missing", "routes are missing", effect)
 

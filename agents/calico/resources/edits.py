@@ -56,6 +56,16 @@ def replaces_design(guess: Correction) -> bool:
     return bool(guess.path) and guess.path[-1] in _OF_DESIGN
 
 
+def allowing_local_as(resources: Resources, count: int) -> list[Correction]:
+    """Return the guesses that let each BGPPeer accept paths with the local AS ``count`` times."""
+    path = ("spec", "numAllowedLocalASNumbers")
+    return [
+        _assignment(peer, path, count)._replace(remedy="Allow the local AS in received paths")
+        for (kind, _), peer in resources.items()
+        if kind == "BGPPeer" and (dig(peer, *path) or 0) < count
+    ]
+
+
 def _of_fields(resource: Resource, expected: Resource | None) -> Iterator[Correction]:
     kind = resource["kind"]
     paths = [("spec", *each.split(".")) for each in sorted(_FIELDS[kind])]

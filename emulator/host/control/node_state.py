@@ -354,6 +354,8 @@ class Blocked(TypedDict):
     rule: str
     # A command on the node that lets the traffic pass.
     repair: str
+    # Whether the first packets of a connection pass, and only the later ones are dropped.
+    is_data: NotRequired[bool]
 
 
 class DaemonFault(TypedDict):

@@ -28,6 +28,8 @@ SLICE: Final = 20000
 # Path identifiers kept of a peer before unused ones are dropped: a peer may use another one for
 # each announcement.
 MIN_TX_IDS: Final = 1024
+# Invalid routes whose reason a channel keeps; diagnosis reads those of a few nodes' blocks.
+MAX_INVALID: Final = 256
 # The receive limit of a family where none is configured: four times the Internet's IPv4 table of
 # today, about a gigabyte.  BIRD has no such limit; the kernel kills it instead.
 DEFAULT_RECEIVE_LIMIT: Final = Limit(4_000_000, LimitAction.DISABLE)
@@ -88,6 +90,8 @@ class Channel:
         self.received: dict[bytes, Path] = {}
         # Routes of the session before a graceful restart that the peer has not yet repeated.
         self.stale: dict[bytes, Path] = {}
+        # Why the newest announcement of a network was invalid, such as for a loop; for diagnosis.
+        self.invalid: dict[bytes, str] = {}
         self.with_path_ids = False
         self.stale_with_path_ids = False
         # What the decision process needs of a BGP peer.
@@ -128,6 +132,7 @@ class Channel:
     def announce(self, keys: Sequence[bytes], path: Path) -> int:
         """Import routes; returns how many of them are in the table now."""
         self.stats.imp_updates_received += len(keys)
+        self._forget_invalid(keys)
         if self.with_path_ids:
             head = path.path_id.to_bytes(4, "big")
             self.received.update(dict.fromkeys([head + key for key in keys], path))
@@ -212,9 +217,10 @@ class Channel:
         stats.imp_withdraws_accepted += done.accepted
         stats.imp_withdraws_ignored += done.ignored
 
-    def treat_as_withdrawn(self, path_id: int, keys: Sequence[bytes]) -> None:
+    def treat_as_withdrawn(self, path_id: int, keys: Sequence[bytes], reason: str) -> None:
         """Treat routes as withdrawn (RFC 7606); the statistics do not count that as a withdraw."""
         self._forget(path_id, keys)
+        self.invalid.update(dict.fromkeys(keys[: MAX_INVALID - len(self.invalid)], reason))
         self.table.update(self, path_id, keys, None)
 
     def within_limits(self, path_id: int, keys: Sequence[bytes]) -> Sequence[bytes]:
@@ -260,7 +266,13 @@ class Channel:
     def _is_in_table(self, path_id: int, key: bytes) -> bool:
         return self.table.find(key, self, path_id) is not None
 
+    def _forget_invalid(self, keys: Sequence[bytes]) -> None:
+        if self.invalid:
+            for key in keys:
+                self.invalid.pop(key, None)
+
     def _forget(self, path_id: int, keys: Sequence[bytes]) -> None:
+        self._forget_invalid(keys)
         head = path_id.to_bytes(4, "big")
         received, stale = self.received, self.stale
         if self.with_path_ids:
@@ -284,7 +296,7 @@ class Channel:
             self._drop(self._not_repeated(), self.stale_with_path_ids)
             self.stale = self.received
         self.stale_with_path_ids = self.with_path_ids
-        self.received = {}
+        self.received, self.invalid = {}, {}
         self.generation += 1
 
     def mark_long_lived(self) -> None:
@@ -339,6 +351,7 @@ class Channel:
 
     def flush_some(self) -> bool:
         """Drop up to SLICE routes of a session that ended; False when none are left."""
+        self.invalid.clear()
         for routes, with_ids in (
             (self.stale, self.stale_with_path_ids),
             (self.received, self.with_path_ids),

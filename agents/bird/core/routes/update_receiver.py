@@ -45,6 +45,7 @@ if TYPE_CHECKING:
 
 # Attribute blocks cached per session; a full table's blocks repeat close together.
 MAX_CACHED_ATTRIBUTES: Final = 4096
+OWN_AS_IN_PATH: Final = "AS_PATH contains the local AS"
 
 
 class LoopChecks(NamedTuple):
@@ -132,7 +133,7 @@ class UpdateReceiver:
     def _loop(self, attrs: Attrs) -> str:
         checks = self._checks
         if path_count(attrs.as_path, checks.local_as) > checks.allow_local_as:
-            return "AS_PATH contains the local AS"
+            return OWN_AS_IN_PATH
         if attrs.originator_id == checks.router_id:
             return "ORIGINATOR_ID is the local router ID"
         if checks.cluster_id and attrs.cluster_list:
@@ -239,7 +240,7 @@ class UpdateReceiver:
             if bad:
                 channel.stats.imp_updates_received += len(good)
                 channel.stats.imp_updates_invalid += len(good)
-                channel.treat_as_withdrawn(path_id, good)
+                channel.treat_as_withdrawn(path_id, good, bad)
                 continue
             within = channel.within_limits(path_id, good)
             if within or channel.trace is not None:

@@ -51,7 +51,7 @@ class Flow(NamedTuple):
 
     An ICMP packet is the error "fragmentation needed" or "packet too big".  With ICMPv6, a
     ``dport`` is the type of a message of neighbor discovery instead.  With ``is_ping``, the
-    packet is an echo request or reply.
+    packet is an echo request or reply.  With ``is_data``, it is a later one of the connection.
     """
 
     chains: tuple[str, ...]
@@ -66,11 +66,12 @@ class Flow(NamedTuple):
     is_ping: bool = False
     # Whether the client has connected to a Service, whose address is already replaced.
     is_translated: bool = False
+    is_data: bool = False
 
     @property
     def match(self) -> str:
         """The options of a rule for this traffic, whatever its addresses."""
-        if self.is_reply:
+        if self.is_reply or self.is_data:
             return REPLIES
         names = {TCP: "tcp", UDP: "udp"}
         if self.proto in names and self.dport:
@@ -218,6 +219,26 @@ class DryRun:
         found = chain.rules[rule["number"] - 1]
         return BlockingRule(rule["table"], chain.name, found.spec, version, found.owner)
 
+    def session_verdicts(
+        self, flows: Sequence[Flow], peers: Iterable[int]
+    ) -> Iterator[tuple[Flow, BlockingRule, Sequence[int]]]:
+        """Yield what drops a session's packets, with the peers; ``flows`` lack their address.
+
+        A firewall can let a connection open and then drop its data, so that is evaluated too, for
+        the peers whose first packets all pass.
+        """
+        remaining = dict.fromkeys(peers)
+        for is_data in (False, True):
+            addresses = [*remaining]
+            for flow in (each._replace(is_data=is_data) for each in flows):
+                for verdict, ips in self.verdicts(flow, "src" if flow.in_dev else "dst", addresses):
+                    example = (
+                        flow._replace(src=ips[0]) if flow.in_dev else flow._replace(dst=ips[0])
+                    )
+                    yield example, verdict, ips
+                    for address in ips:
+                        remaining.pop(address, None)
+
     def verdicts(
         self, flow: Flow, field: str, addresses: Iterable[int]
     ) -> Iterator[tuple[BlockingRule, Sequence[int]]]:
@@ -260,7 +281,8 @@ def _packet(flow: Flow) -> Packet:
     payload = b""
     if flow.proto == TCP:
         flags = tcp.SYN | tcp.ACK if flow.is_reply else tcp.SYN
-        payload = tcp.Tcp(flow.sport, flow.dport, 0, 0, flags, 0).emit(flow.src, flow.dst)
+        flags, body = (tcp.PSH | tcp.ACK, b"data") if flow.is_data else (flags, b"")
+        payload = tcp.Tcp(flow.sport, flow.dport, 0, 0, flags, 0, body).emit(flow.src, flow.dst)
     elif flow.proto == UDP:
         payload = udp.build(flow.src, flow.dst, flow.sport, flow.dport, b"")
     elif flow.is_ping and flow.proto == ICMP:
@@ -287,7 +309,7 @@ def _connection(flow: Flow) -> Connection:
     """Return the flow's connection, which is in no table."""
     key = Tuple(flow.proto, flow.src, flow.dst, flow.sport, flow.dport)
     connection = Connection(key.inverse() if flow.is_reply else key)
-    connection.status = STEADY if flow.is_reply else 0
+    connection.status = STEADY if flow.is_reply or flow.is_data else 0
     if flow.is_translated:
         connection.status |= DST_NAT
     return connection

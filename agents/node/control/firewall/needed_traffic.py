@@ -11,7 +11,7 @@ from podwire.agents.kubelet.config import KUBELET_PORT
 from podwire.agents.node.control.firewall.blanket_drops import listening_ports
 from podwire.agents.node.control.firewall.dry_run import FORWARDED, INCOMING, OUTGOING, DryRun, Flow
 from podwire.emulator.host.control.wants import one_command
-from podwire.emulator.net.addr import IP_MAX, format_ip, ip_version, is_link_local
+from podwire.emulator.net.addr import IP_MAX, format_ip, ip_version, is_link_local, parse_address
 from podwire.emulator.net.stack.packet import IPIP, TCP, UDP
 from podwire.emulator.net.steps import RuleOwner
 from podwire.emulator.net.topology import node_sources
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.node.control.firewall.dry_run import BlockingRule
     from podwire.agents.node.services import Services
     from podwire.agents.pod_network.node_config import NodeConfig, Relay
-    from podwire.emulator.host.control.node_state import Blocked
+    from podwire.emulator.host.control.node_state import Blocked, Session
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.stack.kernel import Kernel
 
@@ -31,6 +31,7 @@ MAX_PORTS: Final = 32
 _PROTOCOLS: Final = {"tcp": TCP, "udp": UDP, "ipip": IPIP}
 _EPHEMERAL: Final = 49152
 _BGP_PORT: Final = 179
+_BFD_PORT: Final = 3784
 # The port that pods are assumed to connect to.
 _HTTPS: Final = 443
 _PODS: Final = "its pods"
@@ -47,6 +48,16 @@ class _Need(NamedTuple):
     role: str
     peers: Mapping[int, str]
     session: str = ""
+    # Those of ``peers`` with which the daemon is configured to talk; None if it may need any.
+    used: Collection[int] | None = None
+
+    @property
+    def has_data(self) -> bool:
+        """Whether the node's own chains see later packets, as those of an established connection.
+
+        Tunnels and BFD never answer at the sender's port, and a node port's packets are forwarded.
+        """
+        return self.role not in ("tunnel", "translated") and self.port != _BFD_PORT
 
 
 # Not keyed by the kernel: compiled classes do not support weak references.
@@ -60,6 +71,7 @@ def blocked(
     kernel: Kernel,
     machines: Mapping[int, str],
     node_ports: Sequence[tuple[str, int]],
+    sessions: Sequence[Session],
     version: int = 4,
 ) -> list[Blocked]:
     """Return the blocked traffic; the result is reused until the kernel or the inputs change.
@@ -76,12 +88,13 @@ def blocked(
         return []
     pods = _pod_ports(kernel, version)
     unused = services.faults.programs.unused
-    key = (kernel.generation, len(machines), tuple(node_ports), pods, unused)
+    neighbors = bgp_neighbors(sessions, version)
+    key = (kernel.generation, len(machines), tuple(node_ports), pods, unused, neighbors)
     cached = _cache.setdefault(services, {})
     known = cached.get(version)
     if known is None or known[0] != key:
         check = _Check(config, kernel, version)
-        for need in _needs(config, kernel, machines, node_ports, version, unused):
+        for need in _needs(config, kernel, machines, node_ports, version, unused, neighbors):
             check.local(need)
         check.forwarded(pods, [*services.network_ranges, *config.pod_network.pod_cidrs])
         ranges = services.network_ranges or config.pod_network.pod_cidrs
@@ -89,6 +102,13 @@ def blocked(
             check.served(relay, [ip for ip, _, port in pods if not port], ranges)
         known = cached[version] = (key, list(check.found.values()))
     return known[1]
+
+
+def bgp_neighbors(sessions: Sequence[Session], version: int) -> dict[int, str]:
+    """Return the machines with which BGP sessions are configured, also those that are down."""
+    of_bgp = (each for each in sessions if each["protocol"] == "BGP" and each["peer"])
+    found = {parse_address(each["address"]): each["peer"] for each in of_bgp}
+    return {ip: name for ip, name in found.items() if ip_version(ip) == version}
 
 
 def _pod_ports(kernel: Kernel, version: int) -> list[tuple[int, str, int]]:
@@ -110,6 +130,7 @@ def _needs(
     node_ports: Sequence[tuple[str, int]],
     version: int,
     unused: Collection[str],
+    neighbors: Mapping[int, str],
 ) -> Iterator[_Need]:
     """Yield the node's traffic; ``unused`` are the daemons that their pod does not start."""
     network, known = config.pod_network, config.topology.by_name
@@ -138,9 +159,12 @@ def _needs(
     spreads_routes = not any(each in unused for each in network.units[:1])
     for each in (each for each in network.traffic() if each.carries_pods or spreads_routes):
         affects = "pods" if each.carries_pods else "routes"
-        # Only BGP has sessions for each IP version.
-        ends = peers if each.port == _BGP_PORT else nodes
-        yield _Need(each.purpose, affects, each.protocol, each.port, "peer", ends, each.session)
+        need = _Need(each.purpose, affects, each.protocol, each.port, "peer", nodes, each.session)
+        # Other protocols discover their peers, so that a lack of sessions may be the rule's effect.
+        if each.port == _BGP_PORT:
+            need = need._replace(peers={**peers, **neighbors}, used=neighbors)
+        if neighbors or each.port not in (_BGP_PORT, _BFD_PORT):
+            yield need
     used = {
         route.dev
         for route in kernel.root.routes("main", version)
@@ -195,13 +219,11 @@ class _Check:
             flows.append(Flow(OUTGOING, proto, own, 0, other, port, "", nic))
             if proto == TCP:
                 flows.append(Flow(INCOMING, proto, 0, own, port, other, nic, "", True))
-        for flow in flows:
-            field, direction = ("src", "in") if flow.in_dev else ("dst", "out")
-            for verdict, ips in self._runs[version].verdicts(flow, field, need.peers):
-                names = [need.peers[ip] for ip in ips] if len(ips) < len(need.peers) else []
-                example = flow._replace(src=ips[0]) if flow.in_dev else flow._replace(dst=ips[0])
-                repair = self._undo_for(example, verdict) or verdict.repair(flow.match)
-                self._add(need, direction, verdict, names, repair)
+        for flow, verdict, ips in self._runs[version].session_verdicts(flows, need.peers):
+            names = [need.peers[ip] for ip in ips if need.used is None or ip in need.used]
+            if names and (need.has_data or not flow.is_data):
+                repair = self._undo_for(flow, verdict) or verdict.repair(flow.match)
+                self._add(need, flow, verdict, names if len(ips) < len(need.peers) else [], repair)
 
     def forwarded(self, pods: Sequence[tuple[int, str, int]], ranges: Sequence[Prefix]) -> None:
         """Evaluate connections between the node's pods and a pod on another node."""
@@ -235,7 +257,7 @@ class _Check:
                     need = _Need("forwarded packets", "forwarding", protocol, only, "", {})
                     repair = self._undo_for(flow, verdict)
                     repair = repair or verdict.repair(f"-s {cidr}", f"-d {cidr}")
-                    self._add(need, "forward", verdict, [], repair)
+                    self._add(need, flow, verdict, [], repair)
                     break
 
     def served(self, relay: Relay, pods: Sequence[int], ranges: Sequence[Prefix]) -> None:
@@ -258,11 +280,11 @@ class _Check:
             flow = Flow(INCOMING, TCP, ip, own, _EPHEMERAL, relay.port, route.dev if route else "")
             if name == _PODS:
                 flow = flow._replace(chains=INCOMING[1:], is_translated=True)
-            verdict = self._runs[version].verdict(flow)
-            if verdict is not None and verdict.owner is RuleOwner.USER:
-                exception = f"-s {sources} -d {format_ip(own)} {flow.match}"
-                repair = self._undo_for(flow, verdict) or verdict.repair(exception)
-                self._add(need, "in", verdict, [name], repair)
+            for packet, verdict, _ in self._runs[version].session_verdicts([flow], [ip]):
+                if verdict.owner is RuleOwner.USER:
+                    exception = f"-s {sources} -d {format_ip(own)} {packet.match}"
+                    repair = self._undo_for(packet, verdict) or verdict.repair(exception)
+                    self._add(need, packet, verdict, [name], repair)
 
     def _undo_for(self, flow: Flow, verdict: BlockingRule) -> str:
         """Return the command that takes back the change which blocks a flow; "" if none does."""
@@ -274,7 +296,7 @@ class _Check:
         return "" if change is None else one_command(*map(shlex.join, change["undo"]))
 
     def _add(
-        self, need: _Need, direction: str, verdict: BlockingRule, peers: list[str], repair: str
+        self, need: _Need, flow: Flow, verdict: BlockingRule, peers: list[str], repair: str
     ) -> None:
         rule = verdict.text
         is_declared = any(re.search(pattern, rule) for pattern in self._intended)
@@ -283,6 +305,7 @@ class _Check:
             verdict.owner is RuleOwner.DAEMON and is_declared
         ):
             return
+        direction = "forward" if flow.chains == FORWARDED else "in" if flow.in_dev else "out"
         key = (need.purpose, need.protocol, need.port, direction, repair)
         if (known := self.found.get(key)) is not None:
             known["peers"] = sorted({*known["peers"], *peers}) if known["peers"] and peers else []
@@ -297,4 +320,5 @@ class _Check:
             "peers": peers,
             "rule": rule,
             "repair": repair,
+            "is_data": flow.is_data,
         }

@@ -48,6 +48,9 @@ def blocked_by_router(config: NodeConfig, ns: NetNs, version: int = 4) -> list[B
         *_transit(config, ns, version),
     ):
         verdict = run.verdict(flow)
+        # A firewall can let a session open, and then drop its data.
+        if is_data := verdict is None and bool(peer):
+            verdict = run.verdict(flow._replace(is_data=True))
         if verdict is None or (flow.proto != TCP and verdict.text in general):
             continue
         if not peer and flow.proto == TCP:
@@ -67,6 +70,7 @@ def blocked_by_router(config: NodeConfig, ns: NetNs, version: int = 4) -> list[B
                 "repair": verdict.repair(*matches, REPLIES),
             },
         )
+        entry["is_data"] = is_data and entry.get("is_data", True)
         if peer and peer not in entry["peers"]:
             entry["peers"].append(peer)
     return [*found.values()]

@@ -116,7 +116,7 @@ def _of_version(
         "mismatches": mismatches(kernel.root, wants, name_of, declared),
         "subnets": [each for each in subnets if (":" in each) == (version == 6)],
         "tunnels": daemon_state.tunnels_of(kernel.root, wants, name_of),
-        "blocked": blocked(services, kernel, machines, node_ports, version),
+        "blocked": blocked(services, kernel, machines, node_ports, sessions, version),
     }
 
 

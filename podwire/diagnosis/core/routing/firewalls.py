@@ -180,7 +180,8 @@ def _problem(names: Sequence[str], group: Sequence[Blocked], traffic: Sequence[s
     verb = "rejects" if all(rule.rejects for rule in rules) else "drops"
     preposition = "by the policy of" if all(rule.is_policy for rule in rules) else "in"
     chains = phrases.listed(rule.place for rule in rules)
-    return f"{firewall} {verb} {phrases.listed(traffic)} {preposition} {chains}"
+    when = " once a connection is open" if all(entry.get("is_data") for entry in group) else ""
+    return f"{firewall} {verb} {phrases.listed(traffic)} {preposition} {chains}{when}"
 
 
 def _after_flush(names: Sequence[str], entry: Blocked, evidence: Evidence) -> str:

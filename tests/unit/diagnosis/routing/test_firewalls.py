@@ -168,3 +168,10 @@ def test_a_dropping_policy_names_the_command_that_flushed_its_chain() -> None:
     assert found.finding.problem.endswith(", after 'set 0' removed 2 of its accepting rules")
     (found,) = find(blocked(rule="-P OUTPUT DROP"), **history)
     assert found.finding.problem.endswith("by the policy of OUTPUT")
+
+
+def test_a_rule_that_lets_the_handshake_pass_is_described_as_such() -> None:
+    (found,) = find(blocked(is_data=True))
+    assert "(TCP port 179) in INPUT once a connection is open, so" in found.finding.cause
+    (found,) = find(blocked(is_data=True), blocked(direction="out"))
+    assert "once" not in found.finding.cause

@@ -195,3 +195,40 @@ def test_a_dial_succeeds_once_an_earlier_session_has_brought_its_route() -> None
 
     converge(speakers, listener)
     assert [known(name) for name in speakers] == [[1, 2, 3, 4]] * 4 + [[5]]
+
+
+def unusable(bench: Bench) -> list[reasons.UnusableRoute]:
+    return list(reasons.unusable_routes(bench.speaker, POD, format_ip))
+
+
+def announce_looped(bench: Bench, *keys: bytes) -> None:
+    path = attribute(0x40, 2, sequence(bench.peer.config.local_as))
+    origin, next_hop = attribute(0x40, 1, b"\0"), attribute(0x40, 3, bytes([10, 0, 0, 9]))
+    bench.send(UPDATE, update(origin + path + next_hop, b"".join(keys)))
+
+
+def test_a_looped_route_counts_only_if_it_is_more_specific_than_the_best() -> None:
+    looped = (NET_A, "10.0.0.9", "AS_PATH contains the local AS")
+    for own, expected in (([], [looped]), ([str(WIDE)], [looped]), ([str(NET_A)], [])):
+        bench = Bench(daemon={"routes": own}).establish()
+        announce_looped(bench, DEFAULT.key, A, B)
+        assert unusable(bench) == expected
+
+
+def test_a_looped_route_is_forgotten_with_its_replacement_or_its_session() -> None:
+    bench = Bench().establish()
+    for end in (lambda: bench.announce(A), bench.lose):
+        announce_looped(bench, A)
+        assert bench.peer.exchange.channels[Afi.IPV4].invalid
+        end()
+        assert not bench.peer.exchange.channels[Afi.IPV4].invalid
+
+
+def test_a_route_with_an_unreachable_next_hop_is_unusable() -> None:
+    kernel = FakeKernel(nic("eth0", "10.0.0.1/24"))
+    bench = Bench(kernel=kernel, daemon={"direct": DirectConfig()}).establish()
+    bench.announce(A)
+    assert unusable(bench) == []
+    far = INSIDE.replace(bytes([10, 0, 0, 9]), bytes([203, 0, 113, 9]))
+    bench.send(UPDATE, update(far, A))
+    assert unusable(bench) == [(NET_A, "10.0.0.9", "NEXT_HOP is unreachable")]
