@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from tests.generated.diagnosis.changes.harmless_additions import BACKGROUNDS
 from tests.generated.diagnosis.customizations import (
     calico,
+    dependencies,
     dns,
     entrances,
     nodes,
@@ -29,6 +30,8 @@ if TYPE_CHECKING:
 _COUNTS: Final = (1, 5, 8, 6)
 # The share of the clusters with one or two customizations that also get "start-up".
 _WITH_START_UP: Final = 0.3
+# The share of the clusters with room for another one that get one of ``_DEPENDENCIES``.
+_WITH_DEPENDENCY: Final = 0.4
 
 
 class Recipe(NamedTuple):
@@ -48,6 +51,17 @@ def _has_ipv4_pool(shape: Shape) -> bool:
     return shape.network == "calico" and 4 in shape.versions
 
 
+def _has_ipip(shape: Shape) -> bool:
+    return _has_mesh(shape) and shape.family == "ipv4"
+
+
+_DEPENDENCIES: Final = {
+    "service-route": Recipe(
+        dependencies.service_route, 5, lambda shape: _has_ipip(shape) and shape.has_system_pods
+    ),
+    "search-domain": Recipe(dependencies.search_domain, 1),
+    "tunnel-address": Recipe(dependencies.shared_address, 5, _has_ipip),
+}
 RECIPES: Final = {
     "route-reflector": Recipe(calico.route_reflector, 14, _has_mesh, "peers"),
     "bgp-peers": Recipe(calico.explicit_peers, 10, _has_mesh, "peers"),
@@ -66,6 +80,7 @@ RECIPES: Final = {
     "local-service": Recipe(services.local_service, 2),
     "two-tiers": Recipe(services.two_tiers, 5),
     "start-up": Recipe(start_up.needs_at_start, 0),
+    **{name: each._replace(weight=0) for name, each in _DEPENDENCIES.items()},
     **{name: Recipe(functools.partial(background, each), 0) for name, each in BACKGROUNDS.items()},
 }
 
@@ -82,4 +97,7 @@ def choose_recipes(rng: Random, shape: Shape) -> tuple[str, ...]:
             candidates = [each for each in candidates if RECIPES[each].excludes != excludes]
     if 0 < count < len(_COUNTS) - 1 and rng.random() < _WITH_START_UP:
         chosen.append("start-up")
+    if len(chosen) < len(_COUNTS) - 1 and rng.random() < _WITH_DEPENDENCY:
+        weights = {name: e.weight for name, e in _DEPENDENCIES.items() if e.applies(shape)}
+        chosen += rng.choices([*weights], [*weights.values()])
     return tuple(chosen)
