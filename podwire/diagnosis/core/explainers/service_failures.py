@@ -186,11 +186,12 @@ def _not_routed_from_outside(
     client: Client, exchange: Exchange, evidence: Evidence
 ) -> Finding | None:
     """Explain a probe from outside the cluster to the address of a pod or a ClusterIP."""
-    if evidence.topology.is_routed:
-        # Routers can learn these ranges by BGP, and have done so if the probe reached a node.
-        nodes = {machine.name for machine in evidence.topology.of_kind("node")}
-        if any(step["node"] in nodes for step in exchange.steps):
-            return None
+    # BGP or a user can route these ranges, and has done so if a node has got the probe.  Without
+    # routers, that node must also have translated or routed it.
+    nodes = {machine.name for machine in evidence.topology.of_kind("node")}
+    events = {step["event"] for step in exchange.steps if step["node"] in nodes}
+    if (events and evidence.topology.is_routed) or not events.isdisjoint(("dnat", "route")):
+        return None
     return addresses.not_routed(client, exchange.address, evidence)
 
 

@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 # A pod's link to the pod network.  Addresses on its other devices need not be unique.
 _INTERFACE: Final = "eth0"
+# With such an annotation, a recreated pod would get the same address.
+_ADDRESS_REQUEST: Final = "cni.projectcalico.org/ipAddrs"
 
 
 class _Holder(NamedTuple):
@@ -141,6 +143,9 @@ def _remedy(owners: Sequence[_Holder]) -> str:
         pod = owner.place.pod
         if pod is None or is_deleting(pod):
             return f"Make sure that the kubelet of {owner.place.node} reaches the API server."
+        for key, value in (pod["metadata"].get("annotations") or {}).items():
+            if f'"{owner.address}"' in value and key.startswith(_ADDRESS_REQUEST):
+                return f"Choose another address in the annotation {key} of pod {owner.name}."
         commands.append(Command("kubectl delete pod", ("-n", namespace_of(pod), name_of(pod))))
     which = "these pods with new addresses" if owners[1:] else "the pod with a new address"
     return f"Recreate {which}: {' && '.join(map(str, commands))}"

@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from podwire.diagnosis.core.causes import diagnose
+from podwire.diagnosis.core.explainers.kernel_losses import explain_duplicate
+from podwire.diagnosis.core.model.attempt import Client
 from podwire.diagnosis.core.services.pod_duplicates import check_pod_duplicates
 from podwire.diagnosis.core.services.target_ports import why_endpoint_closed
 from podwire.diagnosis.core.views.objects import endpoints_of
@@ -12,11 +14,14 @@ from tests.support.diagnosis.evidence import (
     cluster,
     device,
     misconfigured,
+    mismatch,
     node,
+    node_ip,
     pod,
     pod_namespace,
     service,
 )
+from tests.support.diagnosis.packets import attempt, lost
 from tests.support.diagnosis.services import slice_of
 
 IP = "10.244.0.5"
@@ -90,3 +95,33 @@ def test_a_service_is_not_blamed_for_the_closed_port_of_the_other_pod() -> None:
     [port] = web["spec"]["ports"]
     [endpoint] = endpoints_of(web, port, evidence)
     assert why_endpoint_closed(web, port, endpoint, evidence).kind == "duplicate-address"
+
+
+def with_tunnel(obj, address, **fields):
+    devices = [device("eth0", f"{node_ip('node-0')}/24"), device("tunl0", f"{address}/32")]
+    return cluster(running(obj, root={"devices": devices, **fields}), objects=[obj])
+
+
+def test_an_address_of_a_nodes_device_explains_failures_to_and_from_its_pod() -> None:
+    evidence = with_tunnel(WEB, IP)
+    [finding] = diagnose(evidence)
+    assert (
+        finding.problem == f"Pod web on node-0 has the address {IP}, which tunl0 of node-0 has too"
+    )
+    assert finding.remedy.endswith("kubectl delete pod -n default web")
+    other, own = (Client("c", "node-0", ip, "c") for ip in ("10.244.0.9", IP))
+    assert explain_duplicate(attempt(lost(address=IP), client=other), evidence) == finding
+    assert explain_duplicate(attempt(lost(), client=own), evidence) == finding
+    assert explain_duplicate(attempt(lost(), client=other), evidence) is None
+
+
+def test_a_pod_that_requests_its_address_is_not_just_recreated() -> None:
+    notes = {"cni.projectcalico.org/ipAddrs": f'["{IP}"]'}
+    [finding] = diagnose(with_tunnel(pod("web", ip=IP, metadata={"annotations": notes}), IP))
+    assert finding.remedy.startswith("Choose another address in the annotation")
+
+
+def test_a_devices_address_counts_only_if_it_is_a_pods_and_no_user_has_added_it() -> None:
+    added = mismatch("foreign-address", f"{IP}/32", found=f"{IP}/32")
+    assert not [*check_pod_duplicates(with_tunnel(WEB, "10.244.0.1"))]
+    assert not [*check_pod_duplicates(with_tunnel(WEB, IP, deviations=[added]))]
