@@ -20,6 +20,9 @@ from podwire.diagnosis.core.calls.lasting_calls import (
 )
 from podwire.diagnosis.core.calls.necessity import calls_of_probes, is_needed
 from podwire.diagnosis.core.calls.own_resolvers import cause_in_program
+from podwire.diagnosis.core.dns import upstreams
+from podwire.diagnosis.core.dns.server import is_gateway
+from podwire.diagnosis.core.explainers import symptoms
 from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.services.activity import failed_calls
 from podwire.diagnosis.core.views.objects import subject
@@ -29,12 +32,13 @@ from podwire.diagnosis.walker import walk_one
 from podwire.emulator.kube.client.meta import key_of
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Mapping, Sequence
 
-    from podwire.diagnosis.core.model.attempt import Attempt
+    from podwire.diagnosis.core.model.attempt import Attempt, Flow
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.diagnosis.core.model.finding import Finding
     from podwire.emulator.host.control.container_activity import FailedCall
+    from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
     from podwire.emulator.host.control.transport import Connector
 
@@ -92,6 +96,29 @@ class FailingPods:
             elif not link.absence:
                 links.append(link._replace(cause=cause_in_program(call, pod, evidence)))
         return call_notes(links, findings, evidence, omitted=calls[MAX_LASTING_CALLS:])
+
+    async def silent_upstream(self, reviews: Mapping[str, DnsReview]) -> Finding | None:
+        """Return why a replica of CoreDNS gets no response from any server for a query."""
+        for query, flows in upstreams.forwarded(reviews, self._evidence):
+            causes = [await self._why_lost(flow) for flow in flows]
+            if causes[0] and all(causes):
+                return upstreams.unanswered(query, causes[0])
+        return None
+
+    async def _why_lost(self, flow: Flow) -> Finding | None:
+        """Return the cause or else the symptom of a flow's failure; None unless it fails."""
+        view = (self._evidence.origin or self._evidence).of_version(version_of(flow.address))
+        walked = await walk_one(self._status, self._transport, flow, view.silent)
+        # No walk shows what the name server of a gateway does.
+        is_excused = walked.is_complete or walked.absent or is_gateway(flow.address, view)
+        if walked.failure is None and is_excused:
+            return None
+        attempt = repeated_calls.failed_attempt(flow, walked.failure, view)
+        if attempt is None:
+            return None
+        # Unlike other programs, CoreDNS is meant to query servers other than cluster DNS.
+        attempt = replace(attempt, is_observed=False)
+        return await self._cause_of(attempt, view) or symptoms.describe(attempt, view.pod_names)
 
     def _is_new(self, call: FailedCall, pod: Object) -> bool:
         """Return whether no explanation has a call."""

@@ -113,6 +113,9 @@ async def look(
         cleared.update(flows)  # also those that a policy denies as intended
     findings = with_flaps(outcomes.with_outcomes(lost, evidence), evidence)
     failing_pods = FailingPods(evidence, status, transport)
+    upstream = await failing_pods.silent_upstream(evidence.dns_reviews)
+    if upstream and not outcomes.same_fault(upstream, [e for e in findings if not e.is_note]):
+        findings.append(upstream)
     explanations = await failing_pods.explain_all(findings)
     findings = causes.ranked([*with_explanations(findings, explanations), *stale_notes(evidence)])
     # Components are restored in the order in which they need each other.

@@ -23,6 +23,7 @@ from podwire.diagnosis.core.causes import explain
 from podwire.diagnosis.core.changes.listing import with_changes
 from podwire.diagnosis.core.diffs.layout import remedy_lines
 from podwire.diagnosis.core.diffs.remedies import with_full_remedy
+from podwire.diagnosis.core.dns import upstreams
 from podwire.diagnosis.core.dns.lookups import is_known_name
 from podwire.diagnosis.core.dns.names import is_host_of_service
 from podwire.diagnosis.core.explainers import symptoms
@@ -275,10 +276,19 @@ async def _cause(
     )
     if finding is None:
         return None
+    if _has_waited_for_dns(deciding, finding) and upstreams.is_vague(finding):
+        calls = FailingPods(evidence, status, transport)
+        finding = await calls.silent_upstream(deciding.dns_reviews) or finding
     finding = with_stale_address(finding, deciding, evidence)
     finding = why_listener_is_gone(finding, deciding, evidence) or finding
     passed = unanswered_path(deciding, evidence)
     return await underlying(finding, passed, evidence, status, transport)
+
+
+def _has_waited_for_dns(attempt: Attempt, finding: Finding) -> bool:
+    """Return whether a lookup has ended or was delayed as if an upstream server were silent."""
+    has_failed = attempt.lookup is not None and attempt.lookup.error in ("SERVFAIL", "timeout")
+    return has_failed or finding.kind == FindingKind.DNS_SLOW
 
 
 async def _notes(

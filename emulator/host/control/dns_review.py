@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any, Final, TypedDict
+from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.reasons import Reason
@@ -96,6 +96,16 @@ class DnsCapture(TypedDict):
     response: str
 
 
+class UpstreamQuery(TypedDict):
+    """A query that a replica forwards during a pod's lookup, which must wait for the response."""
+
+    # The addresses and ports that it tries until it gives up, and "udp" or "tcp".
+    servers: list[tuple[str, int]]
+    protocol: Literal["udp", "tcp"]
+    # The cause if none of them responds, with the undo of the change that has chosen them.
+    reason: Reason
+
+
 class DnsReview(TypedDict):
     """The result of a ``DnsRequest``."""
 
@@ -105,6 +115,8 @@ class DnsReview(TypedDict):
     reason: Reason | None
     is_in_effect: bool
     captures: list[DnsCapture]
+    # For the request's name; otherwise, those without whose responses Services do not resolve.
+    upstream_queries: list[UpstreamQuery]
     # For a name that is not a Service's: whether the Corefile is meant to serve it, and the newest
     # change that has altered the answer.  Otherwise False and None.
     is_served: bool

@@ -455,3 +455,18 @@ def test_a_corefile_must_serve_the_domain_of_the_kubelets() -> None:
     customized = text.replace("errors", "errors\n    log")
     assert reviewed(customized, running(customized), **fields)["reason"] is None
     assert f"svc.{domain}" in str(reviewed(COREFILE, running(COREFILE), **fields)["reason"])
+
+
+def test_only_a_lookup_that_fails_without_the_upstream_servers_depends_on_them() -> None:
+    text = corefile(("/etc/resolv.conf", "192.0.2.53 192.0.2.54:5353"))
+    searching = RESOLV_CONF.replace("\n", " corp.example\n", 1)
+
+    def queries(*resolvers: Any) -> list[Any]:
+        fields = {"resolvers": [*resolvers], "undos": [undo_to(corefile())]}
+        return reviewed(text, running(text), **fields)["upstream_queries"]
+
+    assert queries(resolver(), resolver(searching, libc="glibc")) == []
+    [query] = queries(resolver(searching))
+    assert query["servers"] == [("192.0.2.53", 53), ("192.0.2.54", 5353)]
+    assert f"{WEB}.corp.example to 192.0.2.53 and 192.0.2.54:5353" in query["reason"].cause
+    assert query["reason"].commands[0] == ["undo", corefile()]

@@ -87,6 +87,7 @@ def review(subject: str = "", *, is_in_effect: bool = True, **fields: Any) -> An
         "reason": reason,
         "is_in_effect": is_in_effect,
         "captures": [],
+        "upstream_queries": [],
         "is_served": False,
         "former": None,
         "ignored": [],

@@ -2,6 +2,7 @@
 
 The resolver's own code queries a second set of plugins.  Upstream servers are not contacted: they
 are assumed not to know the name.  A query that is forwarded to cluster DNS itself loops, and fails.
+``unanswered`` assumes instead that they do not respond.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.userland.dns.core.checks import Check
     from podwire.emulator.userland.dns.core.corefile import Directive, Line, ServerBlock
-    from podwire.emulator.userland.dns.core.message import Handling, Request
+    from podwire.emulator.userland.dns.core.message import Exchange, Handling, Request
     from podwire.emulator.userland.dns.core.plugin import Next, Plugin
     from podwire.emulator.userland.dns.core.server import DnsServer, Environment, Port
 
@@ -52,6 +53,8 @@ class Trail:
     upstream_port: int = 0
     # Whether that server is the Service of cluster DNS, so that the query arrives again.
     loops: bool = False
+    # The queries to upstream servers that got no response.
+    unanswered: list[Exchange] = field(default_factory=list)
 
     @property
     def destination(self) -> tuple[str, int]:
@@ -139,6 +142,8 @@ class DryRun:
         self, blocks: Sequence[ServerBlock], given: Environment, live: DnsServer | None = None
     ) -> None:
         self.server, self._given, self._live = build_server(blocks, given), given, live
+        # While upstream servers are taken to be silent: the queries that wait for them.
+        self._waiting: list[Trail] | None = None
         for zone in (each for port in self.server.ports.values() for each in port.zones.values()):
             deciding = (p for p in zone.plugins.items() if p[1][0].name not in _WITHOUT_EFFECT)
             zone.answer = chain([_Recorder(self, *each) for each in deciding])
@@ -174,21 +179,37 @@ class DryRun:
         return any(trail.upstream in argument for argument in trail.answerer.args)
 
     def _reply(self, port: Port, request: Request, hops: int) -> Reply:
-        handling, reply = port.answer(request), Reply(dns.rcode.SERVFAIL)
+        handling = port.answer(request)
+        reply: Reply | None = Reply(dns.rcode.SERVFAIL)
         try:
             exchange = next(handling)
             while True:
                 self.trail.upstream, self.trail.upstream_port = exchange.server, exchange.port
-                if exchange.server not in self._given.addresses:
+                if exchange.server not in self._given.addresses and self._waiting is not None:
+                    reply = None
+                    self.trail.unanswered.append(exchange)
+                    self._waiting.append(self.trail)
+                elif exchange.server not in self._given.addresses:
                     reply = Reply(dns.rcode.NXDOMAIN)
                 elif hops and (own := self.port([exchange.server], exchange.port)):
                     reply = self._reply(own, exchange.request, hops - 1)
                 exchange = handling.send(reply)
         except StopIteration as done:
-            reply = done.value
+            final: Reply = done.value
         except Exception:  # as the listener answers
-            reply = Reply(dns.rcode.SERVFAIL)
-        return reply
+            final = Reply(dns.rcode.SERVFAIL)
+        return final
+
+    def unanswered(self, port: Port, check: Check) -> Outcome | None:
+        """Resolve a name while no upstream server responds; None if it asks none.
+
+        The outcome has the first query that is forwarded.
+        """
+        waiting: list[Trail] = []
+        self._waiting = waiting
+        outcome = self.look_up(port, check)
+        self._waiting = None
+        return outcome._replace(trail=waiting[0]) if outcome and waiting else None
 
     def look_up(self, port: Port, check: Check) -> Outcome | None:
         """Resolve a name with its search list; None if it is not a valid name."""

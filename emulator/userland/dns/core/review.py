@@ -36,6 +36,7 @@ if TYPE_CHECKING:
         DnsCapture,
         DnsRequest,
         DnsReview,
+        UpstreamQuery,
     )
     from podwire.emulator.userland.dns.core.checks import Check
     from podwire.emulator.userland.dns.core.dry_run import Outcome
@@ -125,6 +126,7 @@ class _Review:
             "reason": reason,
             "is_in_effect": running is not None and not is_right,
             "captures": [_capture(outcome) for outcome in captured.values()],
+            "upstream_queries": self._upstream_queries(wanted),
             "is_served": False,
             "former": None,
             "ignored": [],
@@ -187,6 +189,41 @@ class _Review:
     def _is_delegated(self, verdict: ConfigAssessment) -> bool:
         """Return whether a name is left to another server in the cluster, which may know it."""
         return verdict.outcome is not None and self._is_in_cluster(verdict.outcome.trail.upstream)
+
+    # Upstream servers
+
+    def _upstream_queries(self, wanted: Sequence[Check]) -> list[UpstreamQuery]:
+        """Return one forwarded query for each set of servers on which lookups depend."""
+        if not self._is_loaded or self._replica.live is None:
+            return []
+        is_traced = bool(self._request["name"])
+        if not is_traced:
+            of_services = (e for e in wanted if e.has_endpoints and _has_own_domain(e, self._zone))
+            wanted = [e for e in of_services if e.service and not e.service.external_name]
+        by_servers: dict[frozenset[tuple[str, int]], Outcome] = {}
+        for outcome in self._bench.outcomes(self._stored, wanted, without_upstream=True).values():
+            if is_traced or not outcome.addresses:
+                by_servers.setdefault(_servers_of(outcome), outcome)
+        return list(map(self._upstream_query, by_servers.values()))
+
+    def _upstream_query(self, outcome: Outcome) -> UpstreamQuery:
+        servers, check = _servers_of(outcome), outcome.check
+
+        def asked_others(version: Version) -> bool:
+            earlier = self._bench.outcomes(version, [check], without_upstream=True).get(check)
+            if earlier and not servers.isdisjoint(_servers_of(earlier)):
+                return False
+            return not self._bench.assess(version, [check]).problem
+
+        reason = texts.of_silent_upstream(outcome, sorted(servers))
+        if repair := self._repairs.newest_undo(asked_others):
+            reason = texts.with_repair(reason, repair, self._request)
+        is_tcp = outcome.trail.unanswered[0].tcp
+        return {
+            "servers": sorted(servers),
+            "protocol": "tcp" if is_tcp else "udp",
+            "reason": reason,
+        }
 
     # Loops through the Service of cluster DNS
 
@@ -364,6 +401,10 @@ class _Review:
             return not present.trail.plugin
         # The same holds if the name's zone was added, and has never had a working server.
         return under(earlier.trail.forwarded_zone, present.trail.forwarded_zone)
+
+
+def _servers_of(outcome: Outcome) -> frozenset[tuple[str, int]]:
+    return frozenset((each.server, each.port) for each in outcome.trail.unanswered)
 
 
 def _has_own_domain(check: Check, cluster_zone: str) -> bool:

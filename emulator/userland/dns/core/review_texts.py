@@ -9,6 +9,8 @@ import dns.rcode
 
 from podwire.emulator.base.text.phrases import listed
 from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.net.addr import join_host_port
+from podwire.emulator.userland.dns.core.dry_run import DNS_PORT
 from podwire.emulator.userland.dns.core.own_names import ANY_LABEL
 from podwire.emulator.userland.dns.core.verdict import ConfigDefect
 
@@ -112,6 +114,20 @@ def of_forwarding_loop(outcome: Outcome, request: DnsRequest) -> Reason:
     config_map = request["config_map"]
     about = ("ConfigMap", config_map["metadata"]["name"] if config_map else "coredns", _NAMESPACE)
     return Reason("dns-loop", cause, "Forward them to another server; see", [_SHOW], subject=about)
+
+
+def of_silent_upstream(outcome: Outcome, servers: Sequence[tuple[str, int]]) -> Reason:
+    """Describe a lookup that waits in vain for the servers to which one of its queries goes."""
+    answer, check = answer_of(outcome), outcome.check
+    names = listed([ip if port == DNS_PORT else join_host_port(ip, port) for ip, port in servers])
+    cause = (
+        f"CoreDNS's {answer['answered_by']} sends {answer['question']} to {names}, "
+        "and gets no response"
+    )
+    if answer["question"] != check.name.lower().rstrip("."):
+        cause += f"; pod {check.pod} asks for that search name when it looks up {check.name}"
+    remedy = "Forward to a server that responds; see"
+    return Reason("dns-upstream", cause, remedy, [_SHOW], subject=_DEPLOYMENT)
 
 
 def with_repair(reason: Reason, repair: Repair, request: DnsRequest) -> Reason:

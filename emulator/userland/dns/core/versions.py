@@ -79,8 +79,13 @@ class Bench:
         requirements = self._requirements._replace(given=self._given(version))
         return requirements.verdict(lambda: self.blocks(version), checks)
 
-    def outcomes(self, version: Version, checks: Sequence[Check]) -> dict[Check, Outcome]:
-        """Return the results of lookups; none if the version does not serve queries."""
+    def outcomes(
+        self, version: Version, checks: Sequence[Check], *, without_upstream: bool = False
+    ) -> dict[Check, Outcome]:
+        """Return the results of lookups; none if the version does not serve queries.
+
+        For ``without_upstream``, see ``DryRun.unanswered``.
+        """
         if not checks:
             return {}
         try:
@@ -90,7 +95,8 @@ class Bench:
         port = run.port(self._requirements.hosts, self._requirements.port)
         if port is None:
             return {}
-        return {check: outcome for check in checks if (outcome := run.look_up(port, check))}
+        look_up = run.unanswered if without_upstream else run.look_up
+        return {check: outcome for check in checks if (outcome := look_up(port, check))}
 
     def own_names(self, version: Version) -> OwnNames:
         """Return the names that a version serves besides those of Services."""

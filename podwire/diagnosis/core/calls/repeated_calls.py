@@ -89,9 +89,15 @@ def attempt_for(
         client = _client(pod, evidence).of_version(evidence.version)
         target = Destination(call["name"], call["name"], 0, "icmp")
         return Attempt(client, target, _lookup(call, pod, evidence), queries, is_observed=True)
+    return failed_attempt(flow, failure, evidence)
+
+
+def failed_attempt(flow: Flow, failure: Failure | None, evidence: Evidence) -> Attempt | None:
+    """Return a flow as an attempt, given the failure of its walk; None if nothing is known."""
     if failure is None and _has_no_owner(flow.address, evidence):
         # A walk ends without a result where it leaves the cluster.
-        silence = Exchange("connect", "tcp", flow.address, flow.port, "timeout", "no response")
+        protocol, address = flow.protocol, flow.address
+        silence = Exchange("connect", protocol, address, flow.port, "timeout", "no response")
         failure = Failure(flow, (silence,), share=1.0)
     if failure is None:
         return None
