@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.model.families import only, version_of
-from podwire.diagnosis.core.services.addresses import is_within, node_at
+from podwire.diagnosis.core.services.addresses import is_within, node_at, services_at
 from podwire.diagnosis.core.services.closed_host_ports import is_meant_to_serve
 from podwire.diagnosis.core.services.pods import is_ready
 from podwire.diagnosis.core.services.proxy_pods import backends
@@ -229,14 +229,19 @@ class _Plan:
         return Ends(self._outside, self._nodes, self._pods, services, pods, nodes)
 
     def _routed_by(self, client: _Client, targets: Sequence[_Target]) -> list[_Target]:
-        """Return the targets for which a user has given a client a route through a node."""
+        """Return the Services of pods for which a user has given a client a route via a node."""
         nodes = {node.source for node in self._nodes}
         prefixes = [
             each["subject"]
             for each in self._evidence.nodes[client.node]["namespaces"][0]["deviations"]
             if each["kind"] == "foreign-route" and not nodes.isdisjoint(each["found"].split())
         ]
-        return [e for e in targets if any(is_within(e.address, prefix) for prefix in prefixes)]
+        return [
+            target
+            for target in targets
+            if any(is_within(target.address, prefix) for prefix in prefixes)
+            and any(e["spec"].get("selector") for e in services_at(target.address, self._evidence))
+        ]
 
     def _is_from_system_pod(self, flow: Flow) -> bool:
         return namespace_of(self._evidence.pods_by_address[flow.source]) == "kube-system"
