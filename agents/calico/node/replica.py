@@ -365,8 +365,9 @@ class Replica:
                 effect = f"{machine} rejects {net} on {direction} {peer}."
                 return Loss("route-missing", consequence, effect)
         for machine, speaker in speakers.items():
-            # Off the path, only a reflector can keep a route from the machines on it.
-            if machine in path or any(each.rr_client for each in speaker.config.bgp):
+            # Off the path, only a router or a reflector can keep a route from the machines on it.
+            is_reflector = any(each.rr_client for each in speaker.config.bgp)
+            if machine in path or is_reflector or machine not in self._felix:
                 for net, peer, why in reasons.unusable_routes(speaker, ip, self._name_of):
                     consequence = f"BIRD rejects routes from {peer} ({why})"
                     effect = f"{machine} receives {net} from {peer}, and does not use it."

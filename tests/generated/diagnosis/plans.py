@@ -74,6 +74,10 @@ def _detects_address(shape: Shape) -> bool:
     return shape.network == "flannel" or (shape.network == "calico" and shape.has_system_pods)
 
 
+def _has_tcp_sessions(shape: Shape) -> bool:
+    return shape.network != "flannel" or shape.control_traffic == "emulated"
+
+
 # These change anything that the cluster has, whoever has set it.
 GENERIC: Final = {
     "sysctl": Family(kernels.sysctl, 7, 32),
@@ -84,6 +88,7 @@ GENERIC: Final = {
     "mtu": Family(kernels.mtu, 4, 2),
     "link": Family(kernels.link, 5),
     "rule": Family(rules.added_rule, 12, 4),
+    "session-data": Family(rules.dropped_data, 3, 1, _has_tcp_sessions),
     "deleted-rule": Family(rules.deleted_rule, 3, 2),
     "firewall": Family(rules.firewall, 2),
     "daemon": Family(daemons.daemon, 9),

@@ -7,7 +7,15 @@ from typing import TYPE_CHECKING, Final
 from tests.generated.diagnosis.changes.change import Change, apply
 from tests.generated.diagnosis.changes.kernels import draw_place
 from tests.generated.diagnosis.changes.normal_operation import normal_operation
-from tests.generated.diagnosis.shapes import NODES, SERVER_PORT, deployment, policy, service
+from tests.generated.diagnosis.shapes import (
+    CALICO,
+    NODES,
+    SERVER_PORT,
+    deployment,
+    manifest,
+    policy,
+    service,
+)
 from tests.generated.diagnosis.survey import IPTABLES
 
 if TYPE_CHECKING:
@@ -47,6 +55,11 @@ def benign(rng: Random, survey: Survey) -> Change:
     }
     if survey.shape.has_policies:
         objects["policy for an absent Job"] = [apply(policy("nightly", "report", ingress=[]))]
+    if survey.shape.network == "calico" and not survey.shape.has_bgp:
+        no_mesh = manifest(CALICO, "BGPConfiguration", "default", {"nodeToNodeMeshEnabled": False})
+        closed = f"{tool} -I INPUT -p tcp --dport 179 -j DROP"
+        nodes = survey.of_kind("node")
+        objects["BGP unused and blocked"] = [apply(no_mesh), *(e.command(closed) for e in nodes)]
     commands = {label: [*map(place.command, each)] for label, each in lines.items()} | objects
     label = rng.choice(sorted(commands))
     return Change(label, tuple(commands[label]), (), is_benign=True)

@@ -15,7 +15,7 @@ from tests.generated.diagnosis.changes.kernels import (
     draw_prefix,
 )
 from tests.generated.diagnosis.clients import Flow
-from tests.generated.diagnosis.shapes import NODE_PORT, OUTSIDER, SERVER_PORT
+from tests.generated.diagnosis.shapes import API_PORT, NODE_PORT, OUTSIDER, SERVER_PORT
 from tests.generated.diagnosis.survey import IPTABLES
 
 if TYPE_CHECKING:
@@ -23,6 +23,9 @@ if TYPE_CHECKING:
 
     from tests.generated.diagnosis.survey import Survey, SurveyedNamespace
 
+_ETCD_PORT: Final = 2379
+# BGP's hold time and a graceful restart have passed by then.
+_EXPIRED_S: Final = 400
 _CHAINS: Final = {
     "raw": ("PREROUTING", "OUTPUT"),
     "mangle": ("PREROUTING", "INPUT", "FORWARD", "OUTPUT", "POSTROUTING"),
@@ -119,6 +122,18 @@ def added_rule(rng: Random, survey: Survey) -> Change:
     options = _options(rng, survey, target, version)
     line = f"{tool} -{rng.choice('IIIA')} {chain} {match} -j {target}{options}"
     return at(place, f"rule {table} {target}", [line], word(chain), verb, delay_s=1)
+
+
+def dropped_data(rng: Random, survey: Survey) -> Change:
+    """Let the connections of one daemon open, and drop what they carry."""
+    place, shape = rng.choice(survey.of_kind("node")), survey.shape
+    ports = [each.split()[-1] for each in BETWEEN_NODES[shape.network] if each.startswith("tcp")]
+    ports += [str(API_PORT), str(_ETCD_PORT)] if shape.control_traffic == "emulated" else []
+    chain = rng.choice(("INPUT", "OUTPUT"))
+    data = rng.choice(("--tcp-flags PSH PSH", "! --tcp-flags SYN SYN"))
+    match = f"-p tcp {data} -m multiport --ports {rng.choice(ports)}"
+    line = f"{IPTABLES[shape.versions[0]]} -I {chain} {match} -j DROP"
+    return at(place, "session's data dropped", [line], word(chain), "drop", delay_s=_EXPIRED_S)
 
 
 def deleted_rule(rng: Random, survey: Survey) -> Change:

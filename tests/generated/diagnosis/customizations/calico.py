@@ -6,7 +6,7 @@ import ipaddress
 import itertools
 from typing import TYPE_CHECKING, Final
 
-from tests.generated.diagnosis.changes.change import ABSENT, kubectl, patch, recreate, word
+from tests.generated.diagnosis.changes.change import ABSENT, kubectl, nested, patch, recreate, word
 from tests.generated.diagnosis.clients import Flow
 from tests.generated.diagnosis.customizations.customization import (
     Customization,
@@ -18,7 +18,15 @@ from tests.generated.diagnosis.customizations.customization import (
     namespace,
     node,
 )
-from tests.generated.diagnosis.shapes import CALICO, NODES, labeled, manifest, server, service
+from tests.generated.diagnosis.shapes import (
+    CALICO,
+    NODES,
+    labeled,
+    manifest,
+    reference,
+    server,
+    service,
+)
 
 if TYPE_CHECKING:
     from random import Random
@@ -30,6 +38,7 @@ if TYPE_CHECKING:
 # The routes of the mesh outlast a graceful restart of 120 s.
 _MESH_GONE_S: Final = 135
 _CLUSTER_ID: Final = "projectcalico.org/RouteReflectorClusterID"
+_HALF_BLOCK: Final = 32
 _EXTRA_POOL: Final = "10.77.0.0/20"
 
 
@@ -128,6 +137,24 @@ def bgp_filter(_: Random, survey: Survey) -> Customization:
     spec = {"nodeSelector": "all()", "peerSelector": "all()", **filters}
     objects = [obj, manifest(CALICO, "BGPPeer", "all-nodes", spec), _without_mesh()]
     return Customization(faults, objects, settle_s=_MESH_GONE_S)
+
+
+def shared_as(rng: Random, survey: Survey) -> Customization:
+    """Put all nodes into one AS, so that they reject each other's routes and use their routers."""
+    nodes = [
+        labeled(node(e), {"projectcalico.org/ASNumber": "64900"}, "annotations") for e in NODES
+    ]
+
+    def faults(_: Survey) -> list[Change]:
+        # The blackhole route of a block's node hides an address that another node has borrowed.
+        (front,) = survey.place("front").addresses(4)
+        borrowed = ipaddress.ip_address(int(ipaddress.ip_address(front)) ^ _HALF_BLOCK)
+        annotations = {"cni.projectcalico.org/ipAddrs": f'["{borrowed}"]'}
+        workload = reference("apps/v1", "Deployment", rng.choice(("shop-a", "shop-b")))
+        command = patch(workload, nested("spec.template.metadata.annotations", annotations))
+        return [fault("borrowed address", command, ("reject", "AS_PATH", "local AS"))]
+
+    return Customization(faults, patches=nodes, settle_s=_MESH_GONE_S)
 
 
 def ip_pool(_: Random, survey: Survey) -> Customization:

@@ -66,6 +66,7 @@ RECIPES: Final = {
     "route-reflector": Recipe(calico.route_reflector, 14, _has_mesh, "peers"),
     "bgp-peers": Recipe(calico.explicit_peers, 10, _has_mesh, "peers"),
     "bgp-filter": Recipe(calico.bgp_filter, 6, lambda shape: shape.has_bgp, "peers"),
+    "shared-as": Recipe(calico.shared_as, 6, lambda e: e.has_bgp and e.has_racks, "peers"),
     "ip-pool": Recipe(calico.ip_pool, 5, _has_ipv4_pool),
     "host-firewall": Recipe(nodes.host_firewall, 3),
     "static-route": Recipe(nodes.static_route, 3),
