@@ -71,7 +71,10 @@ def search_domain(_: Random, survey: Survey) -> Customization:
             namings = (("CoreDNS", word(server), "no response"),)
             changes.append(Change("upstream server silent", commands, namings, delay_s=RESYNC_S))
         source = survey.place("coredns")
-        rule = f"-t raw -I PREROUTING -s {source.addresses(version)[0]} -p udp --dport 53 -j DROP"
+        # Otherwise, the pod's connection to cluster DNS would reveal the rule.
+        service = survey.addresses["dns", "kube-dns", version]
+        ends = f"-s {source.addresses(version)[0]} ! -d {service}"
+        rule = f"-t raw -I PREROUTING {ends} -p udp --dport 53 -j DROP"
         lines, naming = [f"{IPTABLES[version]} {rule}"], (word("PREROUTING"), "upstream")
         return [*changes, at(survey.place(source.node), "upstream queries dropped", lines, *naming)]
 
