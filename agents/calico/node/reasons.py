@@ -315,6 +315,10 @@ class Counterfactuals:
         if address := self._foreign_address(resources, repair, scene.version):
             cause = f"{address} ({problem_of(repair)})."
             reason = reason._replace(kind="wrong-bgp-address", cause=cause)
+        # The AS numbers are the user's design as long as all sessions work, so they stay.
+        is_design = after.sessions <= before.sessions and repair[0].key.kind != "BGPPeer"
+        if is_design and (smaller := accepting()):
+            return self._rejection(loss, smaller)._replace(cause=reason.cause)
         if breaks_traffic(repair):
             remedy = (
                 "Correct that together with what depends on it; alone, it breaks other traffic."
