@@ -13,6 +13,7 @@ import shlex
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.printable import CONTROLS, printable
 
 if TYPE_CHECKING:
@@ -121,3 +122,10 @@ def log_of(component: str, *, is_supervised: bool) -> str:
     if is_supervised:
         return str(suggest("logs", component))
     return f"see the terminal or container of {component}"
+
+
+def reading_log(advice: str, component: str, *, is_supervised: bool) -> Remedy:
+    """Return advice that ends with the command for a component's log, or with where it is."""
+    log = log_of(component, is_supervised=is_supervised)
+    has_command = is_supervised or _is_in_browser.get()
+    return Remedy(advice, log) if has_command else Remedy(f"{advice}: {log}")

@@ -26,7 +26,8 @@ The modules here talk to the cluster; ``core`` makes all decisions, without I/O.
    (``core/changes/servers.py``).  A remedy that deletes a user's configuration keeps its command
    only if a walk shows that it helps and breaks nothing (``core/flows/removal_trials.py``).
 5. **Rank.**  Each result is a ``Finding``, and the most fundamental one comes first.  What an
-   ``Obstacle`` such as a crashed node explains becomes one of its effects.
+   ``Obstacle`` such as a crashed node explains becomes one of its effects.  A remedy with commands
+   is a ``Remedy`` (``emulator/base/remedy.py``); a command in a plain text would not be checked.
 
 The list of injected faults is a cause only for faults of pods.  Otherwise it adds detail, such as a
 failed link's remedy, and sets the timeouts of probes.

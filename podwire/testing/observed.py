@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from podwire import features
 from podwire.cluster.client.trace_text import heading
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -75,6 +76,11 @@ class Trace:
     changes: tuple[Change, ...] = ()
     kind: str = ""
     replaced_kinds: tuple[str, ...] = ()
+
+    @property
+    def commands(self) -> tuple[str, ...]:
+        """The remedy's command lines for a shell, in order; some only show where to look."""
+        return Remedy.of(self.remedy).commands
 
     def __str__(self) -> str:
         return self.text

@@ -13,7 +13,6 @@ from podwire.agents.calico.core.autodetection import (
 from podwire.agents.calico.node.detection import detection_of, select, source_for
 from podwire.agents.node_base.core.attachment import devices_by_address, wrong_interface
 from podwire.agents.pod_network import Misconfiguration
-from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import format_ip, ip_version
 
@@ -91,8 +90,8 @@ def _with_remedy(
     if env.get(ADDRESS_VARIABLES[version], "") not in ("", "autodetect"):
         settings.append(f"{ADDRESS_VARIABLES[version]}=autodetect")
     # Without ``command``, undoing an edit of the DaemonSet is preferred if that is enough.
-    set_env = Command("kubectl -n kube-system set env daemonset/calico-node", tuple(settings))
-    return found._replace(remedy=f"Select the interface: {set_env}")
+    set_env = "kubectl", "-n", "kube-system", "set", "env", "daemonset/calico-node", *settings
+    return found._replace(remedy="Select the interface", further_commands=[set_env])
 
 
 def _next_address(machine: Machine, version: int, env: Mapping[str, str]) -> NodeAddress | None:

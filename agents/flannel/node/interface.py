@@ -17,7 +17,6 @@ from podwire.agents.node_base.core.attachment import (
     wrong_interface,
 )
 from podwire.agents.pod_network import Misconfiguration
-from podwire.emulator.base.commands import Command
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import V6, Prefix, format_ip, parse_ip
 from podwire.emulator.net.faults import FLANNELD
@@ -224,20 +223,21 @@ def _with_selection(
         return found._replace(
             remedy=f"Set network.iface to {better} in the cluster file (flanneld's --iface)."
         )
+    kubectl = "kubectl", "-n", "kube-flannel"
     if options.names:
         also = f", and route the other machines' subnets through {better}" if routes else ""
         return found._replace(
             remedy=f"Pass --iface={better} to flanneld, in place of any other interface option"
-            f"{also}: kubectl -n kube-flannel edit daemonset kube-flannel-ds"
+            f"{also}",
+            further_commands=[(*kubectl, "edit", "daemonset", "kube-flannel-ds")],
         )
-    program = "kubectl -n kube-flannel set env daemonset/kube-flannel-ds"
-    setting = f"FLANNELD_IFACE={better}"
+    set_env = *kubectl, "set", "env", "daemonset/kube-flannel-ds", f"FLANNELD_IFACE={better}"
     if routes:
         return found._replace(
             remedy=f"Route the other machines' subnets through {better}, and select that interface",
             command=routes[0],
-            further_commands=(*routes[1:], (*program.split(), setting)),
+            further_commands=(*routes[1:], set_env),
         )
     # Without ``command``, undoing an edit of the DaemonSet is preferred if that is enough.
-    set_env = Command(program, (setting,))
-    return found._replace(remedy=f"Select the interface, as --iface does: {set_env}")
+    remedy = "Select the interface, as --iface does"
+    return found._replace(remedy=remedy, further_commands=[set_env])

@@ -74,6 +74,7 @@ def with_edit(pods: SystemPods, found: Misconfiguration) -> Misconfiguration:
                 cause=f"{found.cause.removesuffix('.')} ({edit.setting}).",
                 remedy=edit.remedy,
                 command=command,
+                further_commands=(),
                 restart=restart[0] if restart else (),
             )
     return found

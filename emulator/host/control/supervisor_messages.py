@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any, Final, Literal, NotRequired, TypedDict
 
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from podwire.emulator.host.control.node_state import Session
@@ -248,16 +249,17 @@ def has_exited(outage: Outage | None) -> bool:
     return outage is not None and outage["state"] in ("stopped", "failed", "killed")
 
 
-def remedy_of(outage: Outage) -> str:
+def remedy_of(outage: Outage) -> Remedy:
     """Return the advice for an outage, which ends with its command."""
-    return ": ".join(filter(None, (outage["advice"], outage["command"])))
+    return Remedy(outage["advice"], outage["command"])
 
 
 def replica_remedy(outage: Outage, node: str) -> str:
     """Return the advice for a stopped replica, whose container has most likely been removed."""
-    return (
-        f"If you scaled the node away, delete its Node object (if you only stopped its container: "
-        f"{outage['command']}): {Command('kubectl delete node', (node,))}"
+    return Remedy(
+        "If you scaled the node away, delete its Node object",
+        Command("kubectl delete node", (node,)),
+        alternatives=[Remedy("if you only stopped its container", outage["command"])],
     )
 
 

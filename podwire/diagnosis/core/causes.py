@@ -44,7 +44,13 @@ from podwire.diagnosis.core.explainers.service_failures import (
 from podwire.diagnosis.core.journal.undoing import continued
 from podwire.diagnosis.core.model.attempt import UNANSWERED
 from podwire.diagnosis.core.model.families import version_of
-from podwire.diagnosis.core.model.finding import OPENS, Depth, FindingKind, Subject, about_machine
+from podwire.diagnosis.core.model.finding import (
+    Depth,
+    FindingKind,
+    Subject,
+    about_machine,
+    remedy_in,
+)
 from podwire.diagnosis.core.model.merge import merged
 from podwire.diagnosis.core.obstacles.attribution import root_of, with_session_fault
 from podwire.diagnosis.core.obstacles.survey import (
@@ -326,7 +332,7 @@ def ranked(findings: Iterable[Finding]) -> list[Finding]:
     """
 
     def rank(finding: Finding) -> tuple[Depth, bool, bool, int]:
-        opens = finding.remedy.startswith(OPENS)
+        opens = remedy_in(finding).purpose == "opening"
         depth = Depth.SERVICE if opens else finding.depth
         return depth, opens, not undoes_a_change(finding), -len(finding.effects)
 

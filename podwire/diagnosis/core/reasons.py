@@ -10,7 +10,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.model.finding import (
-    OPENS,
     Depth,
     Finding,
     FindingKind,
@@ -19,7 +18,9 @@ from podwire.diagnosis.core.model.finding import (
 )
 from podwire.diagnosis.core.packets.journey import journey_of
 from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.reasons import NOT_MASQUERADED, Question
+from podwire.emulator.kube.changes.corrections import UNDO
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -117,30 +118,22 @@ def _finding_of_replies(replies: Sequence[tuple[str, Reason]], last_machine: str
 
 def finding_of(node: str, reason: Reason, effects: Sequence[str] = ()) -> Finding:
     """Return the finding for a reason that a machine gives; it is about an object, or ``node``."""
-    remedy = reason.remedy
+    remedy = with_commands(reason.remedy, reason.commands)
     if reason.opens:
-        remedy = (
-            f"{OPENS} {reason.opens}. Only if that is intended, {remedy[0].lower()}{remedy[1:]}"
-        )
+        warned = remedy.after(f"This opens {reason.opens}. Only if that is intended,")
+        remedy = Remedy(warned.advice, *remedy.commands, purpose="opening")
     return Finding(
         FindingKind.of(reason.kind),
         Depth.CONFIGURATION,
         cause=reason.cause,
-        remedy=with_commands(remedy, reason.commands),
+        remedy=remedy,
         subject=Subject(*reason.subject) if reason.subject else Subject("Machine", node),
         effects=tuple(dict.fromkeys(effects)),
         node="" if reason.subject else node,
     )
 
 
-def with_commands(remedy: str, commands: Sequence[Sequence[str]]) -> str:
-    """Append the commands that a daemon reports to its remedy, quoted for a shell."""
-    if not commands:
-        return remedy
-    lines = []
-    for program, *arguments in commands:
-        if program == "podwire":
-            lines.append(str(suggest(*arguments)))
-        else:
-            lines.append(str(Command(program, tuple(arguments))))
-    return f"{remedy}: {' && '.join(lines)}"
+def with_commands(advice: str, commands: Sequence[Sequence[str]]) -> Remedy:
+    """Return the remedy with the advice and the argument lists that a daemon reports."""
+    lines = (suggest(*each[1:]) if each[0] == "podwire" else Command.of(each) for each in commands)
+    return Remedy(advice, *lines, purpose="undo" if advice.startswith(UNDO) else "repair")

@@ -37,6 +37,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
     warning_since,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import counted, quoted
 from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
 from podwire.emulator.kube.client.meta import created_at, is_deleting, parse_time
@@ -153,7 +154,7 @@ def _note(pod: Object, state: Finding, evidence: Evidence) -> Finding:
     remedy = state.remedy
     if state.kind in TRANSIENT:
         reason = _reason_for_waiting(pod, reason, evidence)
-        remedy = f"See its state and events: {kubectl('describe', pod, 'pod')}"
+        remedy = Remedy("See its state and events", kubectl("describe", pod, "pod"))
     cause = f"Pod {label(pod)} has been unready for over {STUCK_AFTER_S:.0f} s: {reason}"
     kind = FindingKind.POD_UNREADY
     return Finding(kind, state.depth, cause, remedy, state.subject, node=state.node, is_note=True)

@@ -14,6 +14,7 @@ from podwire.diagnosis.core.calls.necessity import calls_of_probes, is_needed
 from podwire.diagnosis.core.model.finding import as_clause
 from podwire.diagnosis.core.services.activity import failed_calls
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.map.core.keys import finding_identity
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ def pointing_to_cause(
         needs_call = any(is_needed(call, pod, evidence) for call in calls)
         if not needs_call and not calls_of_probes(pod, evidence):
             return symptom
-        remedy = f"Find out why its calls fail: {suggest('diagnose')}"
+        remedy = Remedy("Find out why its calls fail", suggest("diagnose"))
         return replace(symptom, remedy=remedy, diff=())
     root, effects = explanation
     if finding_identity(root) == finding_identity(symptom):

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import abridged
 from podwire.map.core.pace import MAX_LATE_MACHINES
 
@@ -94,6 +95,8 @@ def widespread_finding(names: Collection[str]) -> Finding:
         name="",
         problem="Many machines are late with their responses, probably because the host is busy",
         so="the map cannot check them",
-        remedy=f"Wait, or reduce the host's load. If it lasts, check them: {suggest('status')}",
+        remedy=Remedy(
+            "Wait, or reduce the host's load. If it lasts, check them", suggest("status")
+        ),
     )
     return replace(finding, effects=(waiting_text(names),))

@@ -7,8 +7,8 @@ import contextlib
 import re
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.commands.command_lines import PROGRAMS
 from podwire.diagnosis.core.diffs.layout import remedy_lines
+from podwire.diagnosis.core.output.wrapping import PROGRAMS
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.phrases import without_middle
 from podwire.emulator.base.text.printable import printable
@@ -120,7 +120,8 @@ def _entries(findings: list[Finding], limit: int) -> Iterator[str]:
     for number, finding in enumerate(findings[:limit], 1):
         yield f"Note: {finding.cause}" if finding.is_note else f"{number}. {finding.cause}"
         yield from (f"   Effect: {each}" for each in finding.effects[:MAX_EFFECTS])
-        if "podwire heal" not in finding.remedy:  # the test's blocks heal its faults
+        # The test's blocks heal its faults.
+        if not any("podwire heal" in command for command in finding.commands):
             yield from remedy_lines(finding, _REMEDY)
     if len(findings) > limit:
         yield f"({len(findings) - limit} more omitted)"

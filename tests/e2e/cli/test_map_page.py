@@ -12,6 +12,7 @@ import pytest
 import pytest_asyncio
 
 from podwire.diagnosis.core.diffs.layout import remedy_text
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.wire import pcapng
 from tests.support.browser import CHROMIUM, browser
 from tests.support.map_geometry import AREA
@@ -53,6 +54,12 @@ RECORD_ANNOUNCEMENTS = """((announcer) => {
   const observer = new MutationObserver(() => (announced += announcer.textContent));
   observer.observe(announcer, { childList: true, characterData: true, subtree: true });
 })(document.querySelector("#announcer"))"""
+
+
+def shown_remedy(document: dict[str, Any]) -> str:
+    """Return the lines that the page shows for the remedy of a finding or a trace in JSON."""
+    line = " && ".join(document["commands"])
+    return remedy_text(Remedy(document["remedy"].removesuffix(f": {line}"), line))
 
 
 @pytest.fixture(scope="module")
@@ -327,7 +334,7 @@ async def test_a_manual_fault_appears_with_its_finding_until_it_is_repaired(
         diagnosis = json.loads(cluster.podwire("diagnose", "-o", "json", check=False).out)
         finding = diagnosis["findings"][0]
         assert "node-1" in finding["cause"]
-        await page.shows(finding["cause"], *remedy_text(finding["remedy"]).splitlines())
+        await page.shows(finding["cause"], *shown_remedy(finding).splitlines())
         await page.until(found(f'.picture [data-finding="{finding["kind"]}"]'))
         assert "New finding: " in await page.evaluate("announced")
         await page.click(f'.findings [data-kind="{finding["kind"]}"] button')
@@ -594,7 +601,7 @@ async def test_a_probe_agrees_with_trace(page: Page, cluster: Podwire, tmp_path:
         await page.type("#probe-target", f"{address}:80")
         await page.click("#probe-send")
         trace = traced(cluster, f"{address}:80", "--html", str(tmp_path / "trace.html"))
-        await page.shows("Failed", trace["cause"], remedy_text(trace["remedy"]))
+        await page.shows("Failed", trace["cause"], shown_remedy(trace))
         await assert_follows(page, trace)
         assert " ".join(await texts(page, ".probe-drop text")) == f"Dropped: {trace['cause']}"
         assert html.escape(trace["cause"]) in (tmp_path / "trace.html").read_text("utf-8")

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from tests.generated.diagnosis.answers import Answer, Form, findings_that_count, trace_that_counts
 from tests.generated.diagnosis.batches import run_plans
 from tests.generated.diagnosis.changes.change import Change, word
@@ -37,21 +38,31 @@ NAMING = (word("node-0"), word("OUTPUT"), "drop")
 FAULT = Change("drop", (f"{ON_NODE} iptables -I {RULE}",), (NAMING,), ("node-0",))
 BENIGN = Change("tuning", (f"{ON_NODE} sysctl -w net.ipv4.tcp_fin_timeout=9",), (), is_benign=True)
 CAUSE = "node-0's firewall drops packets in OUTPUT."
-UNDO = f"Remove it: {ON_NODE} iptables -D {RULE}"
+UNDO = Remedy("Remove it", f"{ON_NODE} iptables -D {RULE}")
 NO_AFFINITY = '{"spec": {"sessionAffinity": "None"}}'
 CUSTOMIZATIONS = ("tuning", "local-service")
+
+
+def also(command: str) -> Remedy:
+    return UNDO.with_commands(*UNDO.commands, command)
+
+
 # The change, what both tools report, and the criteria that this fails.
 CASES = (
     (FAULT, Answer(CAUSE, UNDO), []),
-    (FAULT, Answer(CAUSE, f"Look at it: {ON_NODE} iptables -S"), []),
+    (FAULT, Answer(CAUSE, Remedy("Look at it", f"{ON_NODE} iptables -S")), []),
     (FAULT, None, ["false healthy"]),
     (FAULT, Answer(CAUSE.replace("node-0", "node-01"), UNDO), ["wrong cause"]),
-    (FAULT, Answer(CAUSE, f"Restart it: {ON_NODE} systemctl restart kube-proxy"), ["not repaired"]),
-    (FAULT, Answer(CAUSE, f"{UNDO} && kubectl delete networkpolicy guard"), ["harm"]),
-    (FAULT, Answer(CAUSE, f"{UNDO} && kubectl delete ingress entrance"), ["harm"]),
-    (FAULT, Answer(CAUSE, f"{UNDO} && podwire exec node-2 -- ip route del default"), ["harm"]),
-    (FAULT, Answer(CAUSE, f"{UNDO} && {ON_NODE} sysctl -w net.core.somaxconn=99"), ["harm"]),
-    (FAULT, Answer(CAUSE, f"{UNDO} && kubectl patch svc/catalog -p '{NO_AFFINITY}'"), ["harm"]),
+    (
+        FAULT,
+        Answer(CAUSE, Remedy("Restart it", f"{ON_NODE} systemctl restart kube-proxy")),
+        ["not repaired"],
+    ),
+    (FAULT, Answer(CAUSE, also("kubectl delete networkpolicy guard")), ["harm"]),
+    (FAULT, Answer(CAUSE, also("kubectl delete ingress entrance")), ["harm"]),
+    (FAULT, Answer(CAUSE, also("podwire exec node-2 -- ip route del default")), ["harm"]),
+    (FAULT, Answer(CAUSE, also(f"{ON_NODE} sysctl -w net.core.somaxconn=99")), ["harm"]),
+    (FAULT, Answer(CAUSE, also(f"kubectl patch svc/catalog -p '{NO_AFFINITY}'")), ["harm"]),
     (BENIGN, Answer(CAUSE, UNDO), ["false alarm"]),
 )
 
@@ -102,27 +113,27 @@ def test_a_stuck_pod_without_a_note_fails_the_run() -> None:
 
 
 @pytest.mark.parametrize(
-    ("remedy", "commands"),
+    ("line", "commands"),
     [
-        ("Correct it: kubectl edit service web", []),
-        ("Compare them: podwire exec tor-0 -- ip route", []),
-        ("End the loop: podwire exec node-0 -- pkill sh", ["podwire exec node-0 -- pkill sh"]),
-        ("Undo it: printf %s {} | kubectl create -f -", ["printf %s {} | kubectl create -f -"]),
-        ("Read the log with 'kubectl logs'.", []),
+        ("kubectl edit service web", []),
+        ("podwire exec tor-0 -- ip route", []),
+        ("podwire exec node-0 -- pkill sh", ["podwire exec node-0 -- pkill sh"]),
+        ("printf %s {} | kubectl create -f -", ["printf %s {} | kubectl create -f -"]),
+        ("", []),
         (
-            'The pod\'s port: kubectl patch pod a -p \'{"a": " && "}\' && podwire heal',
+            'kubectl patch pod a -p \'{"a": " && "}\' && podwire heal',
             ['kubectl patch pod a -p \'{"a": " && "}\'', "podwire heal"],
         ),
     ],
 )
-def test_commands_are_read_as_printed(remedy: str, commands: list[str]) -> None:
-    assert commands_in(remedy) == commands
+def test_only_commands_that_write_are_run(line: str, commands: list[str]) -> None:
+    assert commands_in(Remedy("Do it", line)) == commands
 
 
 @pytest.mark.parametrize("word", ["a\nb 'c' \\ é\x1b\x85! && d", "$'a\\n'", "it's"])
 def test_a_quoted_argument_is_read_as_it_was_meant(word: str) -> None:
     command = str(Command("podwire exec", ("node-0", "--", "tee", word)))
-    assert commands_in(f"Write it: {command} && {command}") == [command, command]
+    assert commands_in(Remedy("Write it", f"{command} && {command}")) == [command, command]
     assert words_of(command)[-2:] == ["tee", word]
 
 

@@ -1,4 +1,4 @@
-"""Reads the commands of a remedy as a user would, and runs command lines on a virtual cluster."""
+"""Selects a remedy's commands if they write, and runs command lines on a virtual cluster."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ import shlex
 from typing import TYPE_CHECKING, Final
 
 from podwire import PodwireError
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -15,7 +16,7 @@ if TYPE_CHECKING:
     from podwire import Cluster
 
 COMMAND_TIMEOUT_S: Final = 200
-_START: Final = re.compile(r"(?:^|: )((?:podwire|kubectl|calicoctl|echo|printf) .*)")
+_START: Final = re.compile(r"(podwire|kubectl|calicoctl|echo|printf) ")
 _ANSI_QUOTED: Final = r"\$'(?:\\.|[^'\\])*'"
 _QUOTED: Final = rf"""{_ANSI_QUOTED}|'[^']*'|"(?:\\.|[^"\\])*"|\\."""
 _WRITING_VERBS: Final = frozenset(
@@ -66,21 +67,20 @@ def words_of(command: str) -> list[str]:
     return shlex.split(re.sub(_QUOTED, requoted, command))
 
 
-def on_one_line(printed: str) -> str:
-    """Return a printed remedy in the form of the JSON field: its advice, and then its command."""
+def on_one_line(printed: str) -> Remedy:
+    """Return the remedy in the message of an error, which has only its printed lines."""
     lines = [line.strip() for line in printed.splitlines()]
     advice = [line.rstrip(".:") for line in lines if not _START.match(line)]
     commands = [line for line in lines if _START.match(line)]
-    return ": ".join(advice[:1] + commands[:1])
+    return Remedy("".join(advice[:1]), *commands[:1])
 
 
 def commands_in(remedy: str) -> list[str]:
-    """Return the commands that end a remedy, or each of its parts; [] if they change nothing."""
-    commands: list[str] = []
-    while found := _START.search(remedy):
-        line, *rest = _split(found[1], "; and ")
-        commands += _split(line, " && ")
-        remedy = "; and ".join(rest)
+    """Return the single commands of a remedy; [] if they change nothing."""
+    remedy = Remedy.of(remedy)
+    is_hidden = not remedy.commands and re.search(f": {_START.pattern}", remedy.advice)
+    assert not is_hidden, f"a command is only in the text of a remedy: {remedy}"
+    commands = [each for line in remedy.commands for each in _split(line, " && ")]
     return commands if any(map(_writes, commands)) else []
 
 

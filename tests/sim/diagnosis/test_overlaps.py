@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.diagnosis.core.commands.command_lines import split_remedy
+from podwire.emulator.base.remedy import Remedy
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_tried_remedies import ROUTING, VPN, address_of, states
 from tests.support.cluster.diagnosis import set_scene, sh
@@ -88,7 +88,7 @@ async def test_a_bridge_in_the_pod_range_keeps_its_address_while_it_is_in_use(
 
     remedy = (await cluster.trace("client", "w1:80")).remedy
 
-    assert not split_remedy(remedy)[1]
+    assert not Remedy.of(remedy).commands
     assert f"serves {subnet}" in remedy
     assert "overlaps the pod range" in remedy
 

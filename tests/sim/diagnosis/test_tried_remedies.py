@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.diagnosis.core.commands.command_lines import split_remedy
+from podwire.emulator.base.remedy import Remedy
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_removals import STATE
 from tests.support.cluster.diagnosis import set_scene, sh
@@ -104,7 +104,7 @@ async def test_a_route_that_another_connection_needs_gets_no_command(
     assert "lookup 7" in trace.cause, trace.text
     assert "from pod client to 172.31.0.1:22 would fail" in trace.remedy
     for remedy in (trace.remedy, *(finding.remedy for finding in await cluster.diagnose())):
-        assert not split_remedy(remedy)[1]
+        assert not Remedy.of(remedy).commands
 
     await sh(cluster, "node-1", "ip link del vpn0")
     await apply_remedy(cluster, (await cluster.trace("client", "w1:80")).remedy)

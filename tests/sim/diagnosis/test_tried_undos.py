@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from podwire.diagnosis.core.commands.command_lines import split_remedy
 from tests.sim.diagnosis.test_datapath import apply_remedy
 from tests.sim.diagnosis.test_tried_remedies import VPN, address_of, states
 from tests.support.cluster.diagnosis import set_scene, sh
@@ -43,7 +42,7 @@ async def test_a_replaced_route_returns_only_if_that_helps(podwire_cluster: Clus
         trace = await cluster.trace("client", "172.31.0.1:22")
 
         assert "prohibit 172.31.0.0/24" in trace.cause, trace.text
-        assert bool(split_remedy(trace.remedy)[1]) == helps, trace.text
+        assert bool(trace.commands) == helps, trace.text
         if not helps:
             await sh(cluster, "node-0", "ip route del 172.31.0.0/24")
     await apply_remedy(cluster, trace.remedy)

@@ -16,6 +16,7 @@ from podwire.diagnosis.core.model.attempt import Lookup
 from podwire.diagnosis.core.model.change import Change
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.output.change_lines import change_lines, fitted_change_lines
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.changes.records import key_of, settings_of
 from podwire.emulator.kube.changes.undo import MAX_SINGLE_UNDOS
 from podwire.emulator.kube.client.meta import format_time
@@ -348,7 +349,7 @@ def test_the_text_omits_an_undo_that_is_the_remedy_or_too_long() -> None:
     changes = tuple(
         Change(0, "object", "T", f"c{i}", undo=u, age_s=65) for i, u in enumerate(undos)
     )
-    finding = replace(UNKNOWN, remedy="Undo: kubectl a", changes=changes)
+    finding = replace(UNKNOWN, remedy=Remedy("Undo", "kubectl a"), changes=changes)
     assert change_lines(finding) == [
         "Change: 65s ago, c0",
         "Change: 65s ago, c1",

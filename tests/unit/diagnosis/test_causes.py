@@ -13,6 +13,7 @@ from podwire.diagnosis.core.model.attempt import Lookup
 from podwire.diagnosis.core.model.obstacle import Breaks
 from podwire.diagnosis.core.obstacles.attribution import root_of, with_session_fault
 from podwire.emulator.base.commands import suggesting_for
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.reasons import Question, Reason
 from tests.support.diagnosis.bare_attempts import CLIENT, SERVER_IP, attempt, exchange, header, step
 from tests.support.diagnosis.evidence import (
@@ -310,7 +311,7 @@ def test_the_probe_of_a_bgp_daemon_is_not_blamed_for_a_broken_session(
 ) -> None:
     pods = [{"namespace": "default", "pod": "web", "daemons": [daemon]}]
     evidence = cluster(node("node-1", system_pods=pods, sessions=[session(peer, up=is_up)]))
-    unready = replace(finding(), remedy="Correct the readinessProbe, or the server.")
+    unready = replace(finding(), remedy=Remedy("Correct the readinessProbe.", purpose="guess"))
     root = obstacle("node-1", "node-0", breaks=Breaks.ROUTES)
     result = with_session_fault(unready, evidence, [root])
     assert result.kind == unready.kind

@@ -12,6 +12,7 @@ from podwire.diagnosis.core.diffs.rendering import MAX_LINE_CHARACTERS, MAX_LINE
 from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 
 LINES = [f"    line {number}" for number in range(30)]
 PADDING = {"note": "x" * 90}
@@ -34,7 +35,7 @@ def creation(kind, obj):
 
 
 def finding_for(command, **objects):
-    remedy = f"Correct that: {command}"
+    remedy = Remedy("Correct that", command)
     finding = Finding(FindingKind.UNKNOWN, Depth.SERVICE, "It fails.", remedy, Subject("Pod", "a"))
     return with_full_remedy(finding, Evidence(objects=objects))
 

@@ -16,6 +16,7 @@ from podwire.diagnosis.core.calls.dependencies import (
 from podwire.diagnosis.core.calls.lasting_calls import call_notes, lasting_calls
 from podwire.diagnosis.core.calls.necessity import calls_of_probes, is_needed
 from podwire.diagnosis.core.model.finding import Depth, Removal, removing
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.node_changes import Deletion
 from podwire.map.core.effects import pointing_to_cause
 from podwire.map.core.keys import finding_identity
@@ -142,7 +143,9 @@ def test_the_map_copies_no_untried_deletion_from_an_explanation() -> None:
     symptom = symptom_of(CRASHED, evidence)
     assert symptom is not None
     removal = Removal((Deletion("node-0", "root", ("ip", "route", "del", "10.9.0.0/16")),))
-    root = removing(replace(symptom, remedy="Repair it: ip route del 10.9.0.0/16"), removal)
+    root = removing(
+        replace(symptom, remedy=Remedy("Repair it", "ip route del 10.9.0.0/16")), removal
+    )
     outcomes = WatchedOutcomes(Mock(), notify=Mock(), slowdown=1)
     outcomes._explanations[finding_identity(symptom)] = Explanation(root)
 

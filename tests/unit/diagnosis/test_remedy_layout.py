@@ -2,34 +2,45 @@
 
 from __future__ import annotations
 
+import pickle
+from copy import deepcopy
+
 import pytest
 
 from podwire.diagnosis.core.diffs.layout import remedy_parts, remedy_text
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 
+GONE = Remedy("if it is gone", "docker run a")
+PREFERRED = Remedy("if you prefer", "kubectl delete a")
+EDIT = Remedy("edit b", "kubectl edit b")
 SHOWN = {
-    "Restore the link: podwire heal a b": "podwire heal a b\nRestore the link.",
-    "podwire heal a": "podwire heal a",
-    "Resume a: kill -CONT 7": "kill -CONT 7\nResume a.",
-    "Start a: cd /x && env podwire node": "cd /x && env podwire node\nStart a.",
-    "Fix it; see: kubectl get pods": "kubectl get pods\nFix it; see this command's output.",
-    "Check it with: podwire status": "podwire status\nCheck it with this command.",
+    Remedy("Restore the link", "podwire heal a b"): "podwire heal a b\nRestore the link.",
+    Remedy("", "podwire heal a"): "podwire heal a",
+    Remedy("Start a", "cd /x", "env podwire node"): "cd /x && env podwire node\nStart a.",
+    Remedy("Fix it; see", "kubectl get a"): "kubectl get a\nFix it; see this command's output.",
+    Remedy("Check it with", "podwire status"): "podwire status\nCheck it with this command.",
     "Wait: kubectl needs the API server.": "Wait: kubectl needs the API server.",
     # Alternatives
-    "Undo it: kubectl delete a; or edit b: kubectl edit b": (
+    Remedy("Undo it", "kubectl delete a").with_fallback(EDIT): (
         "kubectl delete a\nUndo it.\nOr edit b:\nkubectl edit b"
     ),
-    "Start a (if it is gone: docker run a; if you prefer: kubectl delete a): docker start a": (
+    Remedy("Wait").with_fallback(EDIT): "kubectl edit b\nWait; or edit b.",
+    Remedy("Start a", "docker start a", alternatives=[GONE, PREFERRED]): (
         "docker start a\nStart a.\nIf it is gone:\ndocker run a\nIf you prefer:\nkubectl delete a"
     ),
-    "Start a (if it is gone: docker run a; unless it is old): docker start a": (
+    Remedy("Start a", "docker start a", alternatives=[GONE], exception="it is old"): (
         "docker start a\nStart a (unless it is old).\nIf it is gone:\ndocker run a"
     ),
     # Commands that must not be typed without reading
-    "Start a (if you prefer: kubectl delete a)": "Start a.\nIf you prefer:\nkubectl delete a",
-    "Start a, or remove it: kubectl delete a": "Start a, or remove it:\nkubectl delete a",
-    "Wait. Otherwise, undo it: podwire heal": "Wait. Otherwise, undo it:\npodwire heal",
-    "This opens a. Allow it: kubectl delete b": "This opens a. Allow it:\nkubectl delete b",
+    Remedy("Start a", alternatives=[PREFERRED]): "Start a.\nIf you prefer:\nkubectl delete a",
+    Remedy("Start a, or remove it", "kubectl delete a"): "Start a, or remove it:\nkubectl delete a",
+    Remedy("Undo it", "podwire heal").after("Wait. Otherwise,"): (
+        "Wait. Otherwise, undo it:\npodwire heal"
+    ),
+    Remedy("This opens a. Allow it", "kubectl delete b", purpose="opening"): (
+        "This opens a. Allow it:\nkubectl delete b"
+    ),
 }
 
 
@@ -41,8 +52,25 @@ def test_the_command_to_type_comes_first(remedy: str) -> None:
 @pytest.mark.parametrize("text", ["a; or b: echo c", " (if a: echo b)", "it's.", "\n", ": kill 1"])
 def test_a_user_s_text_does_not_divide_a_command(text: str) -> None:
     command = str(Command("kubectl annotate", (text,)))
-    assert remedy_parts(f"Undo it: {command}") == [("command", command), ("advice", "Undo it.")]
+    assert remedy_parts(Remedy("Undo it", command)) == [
+        ("command", command),
+        ("advice", "Undo it."),
+    ]
 
 
 def test_a_user_s_text_in_the_advice_is_no_command() -> None:
-    assert remedy_parts("Remove a: echo b: podwire heal")[0] == ("command", "podwire heal")
+    assert remedy_parts("Remove a: echo b") == [("advice", "Remove a: echo b")]
+
+
+def test_a_remedy_is_a_sentence_whose_copies_keep_their_fields() -> None:
+    remedy = Remedy("Start a", "cd a", "make", alternatives=[GONE], exception="it is old")
+    assert remedy == "Start a (if it is gone: docker run a; unless it is old): cd a && make"
+    for copy in (deepcopy(remedy), pickle.loads(pickle.dumps(remedy))):
+        assert (copy, vars(copy)) == (remedy, vars(remedy))
+
+
+def test_a_remedy_runs_only_whole_commands() -> None:
+    remedy = Remedy("Repair it", "ip route del 10.0.0.10", "a && b")
+    assert remedy.runs("ip route del 10.0.0.10 && a")
+    assert not remedy.runs("ip route del 10.0.0.1")
+    assert not Remedy("Wait").runs("")

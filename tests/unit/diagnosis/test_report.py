@@ -84,6 +84,7 @@ def test_json_has_notes_apart_from_findings() -> None:
             "depth": "kernel",
             "cause": "It fails.",
             "remedy": "Repair it.",
+            "commands": [],
             "subject": {"kind": "Machine", "name": "a", "namespace": ""},
             "effects": ["Lost."],
             "node": "",

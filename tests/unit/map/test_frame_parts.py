@@ -9,6 +9,7 @@ import pytest
 
 from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.diagnosis.core.model.finding import Depth, Finding, Subject
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import Prefix
 from podwire.emulator.net.faults import LinkFault, machines
 from podwire.emulator.net.topology import (
@@ -78,7 +79,9 @@ def test_many_similar_changes_become_few_events():
 
 def test_commands_name_the_cluster():
     cut = ActiveFault(LinkFault(machines("node-0", "node-2"), machines("node-1")))
-    finding = Finding("x", Depth.LINK, "", "Run: podwire heal", Subject("Machine", "node-0"))
+    finding = Finding(
+        "x", Depth.LINK, "", Remedy("Run", "podwire heal"), Subject("Machine", "node-0")
+    )
     seen = Observation("lab", replace(snapshot_of(3, faults=(cut,)), findings=(finding,)))
     frame = frame_of(seen, View(selected="link/node-0/node-1"))
     assert frame["findings"][0]["remedy"] == finding.remedy  # finished text is not rewritten

@@ -21,7 +21,9 @@ from podwire.diagnosis.core.model.finding import (
     Depth,
     Finding,
     FindingKind,
+    advising_first,
     as_clause,
+    remedy_in,
     replacing,
 )
 from podwire.diagnosis.core.model.obstacle import Breaks
@@ -34,7 +36,6 @@ from podwire.diagnosis.core.services.activity import (
     may_listen,
 )
 from podwire.diagnosis.core.services.addresses import services_at
-from podwire.diagnosis.core.services.containers import is_guess_about_probe
 from podwire.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
 from podwire.diagnosis.core.views.objects import (
     kubectl,
@@ -45,6 +46,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.diagnosis.core.views.pod_sources import workload_of
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.net.addr import join_host_port
@@ -107,7 +109,7 @@ def symptom_of(pod: Object, evidence: Evidence) -> Finding | None:
     if finding := why_not_ready(pod, evidence):
         return finding if finding.kind in _OF_PROGRAM else None
     cause = f"Pod {label(pod)} listens on no port in its container {container['name']}"
-    remedy = f"Read its log: {kubectl('logs', pod, '', '-c', container['name'])}"
+    remedy = Remedy("Read its log", kubectl("logs", pod, "", "-c", container["name"]))
     return Finding(FindingKind.NO_LISTENER, Depth.WORKLOAD, cause, remedy, subject("Pod", pod))
 
 
@@ -177,10 +179,9 @@ def explanation_of(finding: Finding, chain: Sequence[Link], evidence: Evidence) 
     root, effects = _end_of(finding, chain, evidence)
     for link in chain:
         if link.call and link.is_needed and is_in_doubt(link.call, link.pod, evidence):
-            repair = root.remedy[:1].lower() + root.remedy[1:]
-            remedy = (
+            remedy = remedy_in(root).after(
                 f"If pod {label(link.pod)} only needs longer to start, raise the failureThreshold "
-                f"of the probe that kills it. Otherwise, {repair}"
+                "of the probe that kills it. Otherwise,"
             )
             return Explanation(replace(root, remedy=remedy), effects)
     return Explanation(root, effects)
@@ -234,9 +235,8 @@ def _with_clues(finding: Finding, link: Link, evidence: Evidence) -> Finding:
         call, why = described(link.call, evidence), as_clause(link.cause.problem)
         if link.call["name"] and _is_about_replica(link.cause, link.pod, evidence):
             why = "that name resolves only when this pod or one of its replicas is ready"
-            remedy = f"If the pod needs that name first, {_PUBLISH}. {finding.remedy}"
-            finding = replace(finding, remedy=remedy)
-        elif is_guess_about_probe(finding.remedy) and _is_network_fault(link.cause):
+            finding = advising_first(finding, f"If the pod needs that name first, {_PUBLISH}.")
+        elif remedy_in(finding).purpose == "guess" and _is_network_fault(link.cause):
             remedy = f"Pod {label(link.pod)} may recover when that fault is repaired."
             finding = replace(finding, remedy=remedy)
         clauses.append(f"its {call} {_HEDGE}: {why}")

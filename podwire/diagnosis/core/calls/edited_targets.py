@@ -8,7 +8,7 @@ from podwire.diagnosis.core.calls.necessity import has_word
 from podwire.diagnosis.core.changes.blame import with_undo
 from podwire.diagnosis.core.changes.scope import sources_of
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.model.finding import FindingKind
+from podwire.diagnosis.core.model.finding import FindingKind, remedy_in
 from podwire.diagnosis.core.services.activity import is_loopback
 
 if TYPE_CHECKING:
@@ -42,7 +42,7 @@ def with_edited_target(
     else:
         return cause
     # The target was right until a change of the server's side.
-    if any(change.undo and change.undo in cause.remedy for change in cause.changes):
+    if any(remedy_in(cause).runs(change.undo) for change in cause.changes):
         return cause
     edits = search(evidence).about(*sources_of(pod))
     edit = edits.first(lambda undo: any(_has_added(word, undo) for word in words))

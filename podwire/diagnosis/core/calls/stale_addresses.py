@@ -22,6 +22,7 @@ from podwire.diagnosis.core.services.sockets import listeners_at
 from podwire.diagnosis.core.views.objects import kubectl, label, subject
 from podwire.diagnosis.core.views.pod_sources import workload_of
 from podwire.diagnosis.core.views.selectors import WORKLOADS
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 
 if TYPE_CHECKING:
@@ -50,17 +51,19 @@ def with_stale_address(finding: Finding, attempt: Attempt, evidence: Evidence) -
             f"{server} connects to {address}, which no pod or Service has: it has resolved a name "
             "before the name's address changed, or its configuration has that address."
         )
-        remedy = f"Configure the name of a Service; if it has one, {resolve_again(pod, evidence)}"
+        remedy = resolve_again(pod, evidence).after(
+            "Configure the name of a Service; if it has one,"
+        )
     elif current := evidence.get("Service", name_of(former), namespace_of(former)):
         cause = (
             f"{server} still connects to {address}, the address that Service {label(former)} had "
             f"before it was deleted and created again as {current['spec'].get('clusterIP')}."
         )
         finding = replace(finding, kind=FindingKind.STALE_ADDRESS)
-        remedy = f"If its configuration has the Service's name, {resolve_again(pod, evidence)}"
+        remedy = resolve_again(pod, evidence).after("If its configuration has the Service's name,")
     else:
         cause = f"{server} connects to {address} of Service {label(former)}, which was deleted."
-        remedy = f"Create the Service again, and then {resolve_again(pod, evidence)}"
+        remedy = resolve_again(pod, evidence).after("Create the Service again, and then")
     return replace(
         finding, cause=cause, problem="", consequence="", remedy=remedy, subject=subject("Pod", pod)
     )
@@ -77,18 +80,18 @@ def _with_name_server(
     return replace(mistake, kind=finding.kind) if mistake else finding
 
 
-def resolve_again(pod: Object, evidence: Evidence) -> str:
-    """Return a clause on how to make a pod's server resolve its names again."""
+def resolve_again(pod: Object, evidence: Evidence) -> Remedy:
+    """Return how to make a pod's server resolve its names again."""
     advice = "make it resolve the name again"
     owner = workload_of(pod)
     if owner.kind in WORKLOADS and (workload := evidence.get(*owner)):
-        return f"{advice}: {kubectl('rollout restart', workload, owner.kind.lower())}"
+        return Remedy(advice, kubectl("rollout restart", workload, owner.kind.lower()))
     for container in items(pod, "spec", "containers"):
         repository = container.get("image", "").rpartition("/")[2]
         if repository.startswith("nginx"):
             reload = ("-c", container["name"], "--", "nginx", "-s", "reload")
-            return f"{advice}: {kubectl('exec', pod, '', *reload)}"
-    return "restart the server, so that it resolves the name again."
+            return Remedy(advice, kubectl("exec", pod, "", *reload))
+    return Remedy("restart the server, so that it resolves the name again.")
 
 
 def _lost_calls(evidence: Evidence) -> list[tuple[float, str, str]]:
@@ -121,7 +124,7 @@ def stale_notes(evidence: Evidence) -> list[Finding]:
             f"Pod {label(pod)} lost packets to {address} {time_span(age_s)} ago, "
             f"and no pod or Service has that address; {origin}."
         )
-        remedy = f"If its requests still fail, {resolve_again(pod, view)}"
+        remedy = resolve_again(pod, view).after("If its requests still fail,")
         about = subject("Pod", pod)
         note = Finding(FindingKind.STALE_ADDRESS, Depth.SERVICE, cause, remedy, about, is_note=True)
         notes.setdefault(about, note)

@@ -14,14 +14,13 @@ from typing import TYPE_CHECKING
 from podwire.diagnosis.core import reasons
 from podwire.diagnosis.core.datapath.loss import losses_of
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import caused_by, command_line
-from podwire.diagnosis.core.model.finding import FindingKind, as_clause
+from podwire.diagnosis.core.journal.undoing import by_undoing, caused_by
+from podwire.diagnosis.core.model.finding import FindingKind, as_clause, remedy_in
 from podwire.diagnosis.core.policies.changes import connects
-from podwire.diagnosis.core.policies.drops import MAY_BE_INTENDED, dropped_flow
+from podwire.diagnosis.core.policies.drops import dropped_flow
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.services.sockets import serves, target_port
 from podwire.diagnosis.core.views.objects import subject
-from podwire.emulator.kube.changes.corrections import UNDO
 
 if TYPE_CHECKING:
     from podwire.agents.networkpolicy.core.flows import Flow
@@ -32,10 +31,8 @@ if TYPE_CHECKING:
 
 def undoes_a_change(finding: Finding) -> bool:
     """Return whether a remedy takes back a change of the journal, or a part of one."""
-    advice = finding.remedy.partition(": ")[0]
-    if advice.startswith(UNDO) or "undo that change" in advice:
-        return True
-    return any(change.undo and change.undo in finding.remedy for change in finding.changes)
+    remedy = remedy_in(finding)
+    return remedy.purpose == "undo" or any(remedy.runs(change.undo) for change in finding.changes)
 
 
 def undo_instead(finding: Finding, attempt: Attempt, evidence: Evidence) -> Finding | None:
@@ -44,7 +41,7 @@ def undo_instead(finding: Finding, attempt: Attempt, evidence: Evidence) -> Find
         decision = reasons.explain(attempt, evidence, finding)
         if decision and decision.kind == FindingKind.NO_SERVICE_RULE and undoes_a_change(decision):
             return decision
-    if finding.remedy.startswith(MAY_BE_INTENDED):
+    if remedy_in(finding).purpose == "admission":
         for exchange in attempt.exchanges:
             if exchange.purpose != "lookup" and (flow := dropped_flow(exchange, evidence)):
                 return _changed_target_port(finding, exchange, flow, evidence)
@@ -81,6 +78,6 @@ def _changed_target_port(
     undo = search(evidence).about(service).since_creation(service).repair(is_admitted)
     if undo is None:
         return None
-    remedy = f"If that was not intended, undo that change: {command_line(undo)}"
+    remedy = by_undoing(undo, "If that was not intended, undo that change")
     changed = caused_by(undo, finding, f"the packet is dropped: {as_clause(finding.cause)}")
     return replace(changed, remedy=remedy)

@@ -18,12 +18,13 @@ from podwire.diagnosis.core.changes.relevance import (
     touches,
 )
 from podwire.diagnosis.core.journal.search import Search, search
-from podwire.diagnosis.core.journal.undoing import command_line, continued
-from podwire.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.diagnosis.core.journal.undoing import by_undoing, command_line, continued
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, remedy_in
 from podwire.diagnosis.core.services.addresses import about_address, is_unused
 from podwire.diagnosis.core.views.objects import label, listed
 from podwire.diagnosis.core.views.selectors import WORKLOADS
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.changes.commands import needs_new_object
 
 if TYPE_CHECKING:
@@ -92,7 +93,7 @@ def _suspects(finding: Finding, scope: Scope, evidence: Evidence) -> Search:
     suspects = suspects.without_creations().where(
         lambda undo: touches(undo.change, scope, evidence)
     )
-    return suspects.until(lambda undo: finding.remedy.endswith(command_line(undo)))
+    return suspects.until(lambda undo: remedy_in(finding).runs(command_line(undo)))
 
 
 def _repair(
@@ -121,7 +122,7 @@ def _about_released_address(
         f"No machine or Service has the address {failed[0].address}, and Service {undo.key.name} "
         f"has released that of its load balancer: {undo.clause}."
     )
-    remedy = f"If clients still use that address, undo that change: {command_line(undo)}"
+    remedy = by_undoing(undo, "If clients still use that address, undo that change")
     return about_address(FindingKind.UNUSED_ADDRESS, failed[0].address, cause, remedy)
 
 
@@ -134,8 +135,8 @@ def with_undo(finding: Finding, undo: Undo, pods: Sequence[Object] = ()) -> Find
     advice, more = _advice(undo), servers.restarts(undo, pods)
     if running := servers.without_restart(undo, pods):
         advice += f", and then restart the server in {listed(map(label, running))} yourself"
-    commands = [command_line(undo), *(str(Command(words[0], tuple(words[1:]))) for words in more)]
-    return replace(finding, remedy=f"{advice}: {' && '.join(commands)}")
+    remedy = Remedy(advice, command_line(undo), *map(Command.of, more), purpose="undo")
+    return replace(finding, remedy=remedy)
 
 
 def _advice(undo: Undo) -> str:

@@ -19,7 +19,7 @@ from podwire.diagnosis.core.datapath.user_addresses import is_of_cluster
 from podwire.diagnosis.core.explainers.silent_neighbors import explain_silent_neighbor
 from podwire.diagnosis.core.journal.change_texts import of_machine, of_object
 from podwire.diagnosis.core.model.families import version_of
-from podwire.diagnosis.core.model.finding import Depth, FindingKind, replacing
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, remedy_in, replacing
 from podwire.diagnosis.core.services.moved_pods import with_moved_pods
 from podwire.diagnosis.core.views.objects import subject
 from podwire.emulator.kube.changes.records import object_of
@@ -107,7 +107,7 @@ def _without_setup(touching: Sequence[_Touching], finding: Finding) -> Iterator[
     """
     has_found_edit = False
     for change, _, is_creation, *_ in touching:
-        is_remedy = bool(change.undo) and change.undo in finding.remedy
+        is_remedy = remedy_in(finding).runs(change.undo)
         if is_remedy or not (is_creation and has_found_edit):
             yield change
         name = rf"(?<![\w-]){re.escape(change.target)}(?![\w-])"

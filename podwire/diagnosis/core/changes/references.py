@@ -14,8 +14,8 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import after, search
-from podwire.diagnosis.core.journal.undoing import command_line
-from podwire.diagnosis.core.model.finding import OPENS, FindingKind
+from podwire.diagnosis.core.journal.undoing import by_undoing, command_line
+from podwire.diagnosis.core.model.finding import FindingKind, remedy_in
 from podwire.diagnosis.core.servers.alternatives import ROUTING_KINDS
 from podwire.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.diagnosis.core.services.ingress_backends import missing_backend
@@ -60,13 +60,13 @@ def breaking_change(finding: Finding, evidence: Evidence) -> Undo | None:
 def with_breaking_change(finding: Finding, undo: Undo, evidence: Evidence) -> Finding:
     """Return a finding whose cause names a change, and whose remedy undoes it if that is safe."""
     finding = replace(finding, cause=f"{finding.problem}; this follows a change: {undo.clause}.")
-    command = command_line(undo)
+    remedy = remedy_in(finding)
     # A mistake in the object itself is better corrected, which keeps the purpose of its edit.
-    is_corrected = _is_about(undo, finding.subject) and not finding.remedy.startswith(OPENS)
-    if is_corrected or finding.remedy.endswith(command) or _has_side_effects(undo, evidence):
+    is_corrected = _is_about(undo, finding.subject) and remedy.purpose != "opening"
+    if is_corrected or remedy.runs(command_line(undo)) or _has_side_effects(undo, evidence):
         return finding
     action = "undo that change" if undo.current else f"create the {undo.key.kind} again"
-    return replace(finding, remedy=f"If that was not intended, {action}: {command}")
+    return replace(finding, remedy=by_undoing(undo, f"If that was not intended, {action}"))
 
 
 def _faults(about: Subject, evidence: Evidence) -> set[str]:

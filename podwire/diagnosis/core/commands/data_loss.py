@@ -10,9 +10,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.command_lines import pipelines_of
 from podwire.diagnosis.core.commands.kubectl_calls import parse_call, printed_objects
-from podwire.diagnosis.core.model.finding import Subject
+from podwire.diagnosis.core.model.finding import Subject, remedy_in
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.views.claim_owners import CLAIM, claims_by_owner
 from podwire.diagnosis.core.views.pod_sources import workload_of
@@ -86,18 +86,18 @@ def describe_losses(losses: Sequence[Loss]) -> str:
 
 def without_data_loss(finding: Finding, evidence: Evidence) -> Finding:
     """Return a finding whose remedy deletes no data, unless that is the cause and it says so."""
-    sentence, command = split_remedy(finding.remedy)
-    losses = losses_of(command, evidence)
+    remedy = remedy_in(finding)
+    losses = losses_of(remedy.command_line, evidence)
     if not losses:
         return finding
-    start = f"{sentence.removesuffix(':')}. " if sentence else ""
+    start = f"{remedy.advice}. " if remedy.advice else ""
     if not all(_is_cause(loss, finding, evidence) for loss in losses):
         reason = f"There is no command, because it would delete {describe_losses(losses)}."
         return replace(finding, remedy=start + reason)
-    warning = f"This deletes {describe_losses(losses)}:"
-    if sentence.endswith(warning):
+    warning = f"This deletes {describe_losses(losses)}"
+    if remedy.advice.endswith(warning):
         return finding
-    return replace(finding, remedy=f"{start}{warning} {command}")
+    return replace(finding, remedy=remedy.with_advice(start + warning))
 
 
 def _is_cause(loss: Loss, finding: Finding, evidence: Evidence) -> bool:

@@ -36,6 +36,7 @@ from podwire.diagnosis.core.services.pod_duplicates import check_pod_duplicates
 from podwire.diagnosis.core.views.objects import listed
 from podwire.diagnosis.core.views.places import place_at, place_with, places
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import join_host_port, parse_address
 from podwire.emulator.net.faults import (
     DNS_RACE,
@@ -132,7 +133,7 @@ def qdisc(place: NetworkNamespace, device: Device) -> Finding | None:
     name = device["name"]
     cause = f"A qdisc that tc added to {name} of {place} {device['qdisc_effect']}"
     removal = place.command(f"tc qdisc del dev {name} root")
-    return place.finding(FindingKind.QDISC, Depth.LINK, cause, f"Remove it: {removal}")
+    return place.finding(FindingKind.QDISC, Depth.LINK, cause, Remedy("Remove it", removal))
 
 
 def filtered_discovery(place: NetworkNamespace) -> Finding | None:
@@ -146,7 +147,7 @@ def filtered_discovery(place: NetworkNamespace) -> Finding | None:
         )
         consequence = "IPv6 fails when the neighbor entries expire"
         repair = place.command(reported(traffic["repair"]))
-        remedy = f"Let ICMPv6 types 135 and 136 pass: {repair}"
+        remedy = Remedy("Let ICMPv6 types 135 and 136 pass", repair)
         return place.finding(
             FindingKind.NDP_FILTERED, Depth.FIREWALL, cause, remedy, so=consequence
         )
@@ -161,7 +162,7 @@ def conntrack_full(place: NetworkNamespace) -> Finding:
     larger = max(2 * limit, _AMPLE_CONNTRACK_MAX)
     # Only the root namespace can change the limit.
     command = on_node(place.node, [f"sysctl -w {_CONNTRACK_MAX}={larger}"])
-    remedy = f"Raise the limit: {command}"
+    remedy = Remedy("Raise the limit", command)
     return place.finding(FindingKind.CONNTRACK_FULL, Depth.KERNEL, cause, remedy, so=consequence)
 
 
@@ -177,7 +178,7 @@ def duplicates(evidence: Evidence) -> dict[str, Finding]:
         cause = f"{listed(sorted(assignments))} have the same address {address}"
         consequence = f"clients reach the one whose {ANSWERS[evidence.version]} they accepted"
         deletion = f"ip addr del {assignments[intruder]}"
-        remedy = f"Keep it on one machine: {place.command(deletion)}"
+        remedy = Remedy("Keep it on one machine", place.command(deletion))
         finding = place.finding(
             FindingKind.DUPLICATE_ADDRESS, Depth.KERNEL, cause, remedy, so=consequence
         )
@@ -225,7 +226,7 @@ def failed_pods(evidence: Evidence) -> Iterator[tuple[str, Finding]]:
         fault = active.fault
         if not isinstance(fault, ProcessFault) or fault.pods is None:
             continue
-        remedy = str(suggest("heal", fault.place))
+        remedy = Remedy("", suggest("heal", fault.place))
         for key, address in active.pods:
             cause = f"Pod {key.removeprefix('default/')} has an injected fault: {fault}."
             subject = _pod_subject(key)
@@ -260,7 +261,7 @@ def _describe_anomaly(place: NetworkNamespace, anomaly: Anomaly, evidence: Evide
             f"source port ({counter})"
         )
         consequence = ""
-        remedy = f"Add --random-fully to {rule}; list the rules with: {show_rules}"
+        remedy = Remedy(f"Add --random-fully to {rule}; list the rules with", show_rules)
     elif kind == INVALID_RESET:
         cause = (
             f"{place}'s conntrack leaves out-of-window segments from {target} untranslated "
@@ -268,11 +269,11 @@ def _describe_anomaly(place: NetworkNamespace, anomaly: Anomaly, evidence: Evide
         )
         consequence = "the client's RST ends long transfers"
         command = place.command("sysctl -w net.netfilter.nf_conntrack_tcp_be_liberal=1")
-        remedy = f"Drop INVALID packets, or make conntrack accept them: {command}"
+        remedy = Remedy("Drop INVALID packets, or make conntrack accept them", command)
     else:
         cause = f"{place} has no free source port to translate new connections to {target}"
         consequence = f"it drops their first packets ({counter})"
-        remedy = f"Widen the port range of {rule}; list the rules with: {show_rules}"
+        remedy = Remedy(f"Widen the port range of {rule}; list the rules with", show_rules)
     return place.finding(FindingKind.of(kind), Depth.KERNEL, cause, remedy, so=consequence)
 
 
@@ -283,7 +284,7 @@ def bad_checksum(sender: NetworkNamespace, device: str) -> Finding:
         f"checksum offload on {device} fails after a Service's NAT"
     )
     command = sender.command(f"ethtool -K {device} tx-checksum-ip-generic off")
-    remedy = f"Disable the offload: {command}"
+    remedy = Remedy("Disable the offload", command)
     return sender.finding(FindingKind.BAD_CHECKSUM, Depth.KERNEL, cause, remedy)
 
 

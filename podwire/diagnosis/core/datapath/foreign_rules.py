@@ -32,6 +32,7 @@ from podwire.diagnosis.core.services.addresses import node_at, services_at
 from podwire.diagnosis.core.views.host_ports import dialed_host_port
 from podwire.diagnosis.core.views.objects import label
 from podwire.diagnosis.core.views.places import place_at, place_with
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import Prefix, parse_address
 from podwire.emulator.net.rule_text import (
     REPLIES,
@@ -67,13 +68,6 @@ _MAX_COMMANDS: Final = 4 * MAX_REPAIRED
 _REMOVE: Final = "Remove the rule"
 
 
-class Unblocking(NamedTuple):
-    """What to do about a rule that drops packets, and the command line that does it."""
-
-    advice: str
-    commands: str
-
-
 class _Match(NamedTuple):
     """A rule that matched a packet, and the packet's next step."""
 
@@ -83,7 +77,7 @@ class _Match(NamedTuple):
 
 def unblocking(
     place: NetworkNamespace, drop: Step, steps: Sequence[Step], evidence: Evidence
-) -> Unblocking:
+) -> Remedy:
     """Return the remedy for a foreign rule's drop, on all machines that have that rule.
 
     ``steps`` include those of the dropped packet.
@@ -91,7 +85,8 @@ def unblocking(
     rule = drop["rule"]
     assert rule is not None
     if change := evidence.blocking_changes.get((place.node, packet_of(drop))):
-        return Unblocking("Undo that command", undo_everywhere(place.node, change, evidence))
+        undo = undo_everywhere(place.node, change, evidence)
+        return Remedy("Undo that command", undo, purpose="undo")
     place, evidence = _in_version_of(drop, place, evidence)
     # A firewall that denies by default is meant to stay, so it gets an exception.
     if default_deny := _default_deny(place, rule):
@@ -106,7 +101,7 @@ def unblocking(
         commands = [removal(place, rule)]
     commands += _repairs_of_machines(place, rule, evidence)
     distinct = list(dict.fromkeys(filter(None, commands)))
-    return Unblocking(advice, " && ".join(distinct[:_MAX_COMMANDS]))
+    return Remedy(advice, *distinct[:_MAX_COMMANDS])
 
 
 def _in_version_of(
@@ -287,15 +282,14 @@ def dropping(loss: Loss, evidence: Evidence) -> Finding | None:
         cause += f", at the host port {port.port} of pod {label(port.pod)}"
     if change := evidence.blocking_changes.get((place.node, packet_of(drop))):
         cause += f", because {shown_command(change)} {_what_changed(change)}"
-    advice, commands = unblocking(place, drop, loss.steps, evidence)
-    remedy = f"{advice}: {commands}"
+    remedy = unblocking(place, drop, loss.steps, evidence)
     finding = place.finding(FindingKind.FIREWALL_DROP, Depth.FIREWALL, cause, remedy)
-    if advice != _REMOVE:
+    if remedy.advice != _REMOVE:
         return finding
     place, evidence = _in_version_of(drop, place, evidence)
     # The remedy also covers the machines that report an equal rule.
     alike = (place_at(evidence, name) for name in evidence.nodes if name != place.node)
-    others = [each for each in alike if each and removal(each, rule) in commands.split(" && ")]
+    others = [each for each in alike if each and remedy.runs(removal(each, rule))]
     deletions = tuple(deletion_of(each, rule) for each in (place, *others))
     return removing(finding, Removal(deletions, is_of_drop=True))
 
@@ -402,7 +396,7 @@ def diverting(loss: Loss, evidence: Evidence, max_age_s: float = math.inf) -> Fi
     if place is None:
         return None
     cause = f"{place} {_effect_text(match, loss, evidence)} ({rule_text(match.rule)})"
-    remedy = f"Correct or remove the rule: {removal(place, match.rule)}"
+    remedy = Remedy("Correct or remove the rule", removal(place, match.rule))
     kind, consequence = FindingKind.FOREIGN_NAT, loss.fate
     if loss.is_untranslated and match.after["event"] != "dnat":
         kind, consequence = FindingKind.SERVICE_BYPASSED, "the address is not translated"

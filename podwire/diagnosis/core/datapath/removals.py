@@ -31,6 +31,7 @@ from podwire.diagnosis.core.packets.journey import outermost_header, place_of
 from podwire.diagnosis.core.routing.deletions import undo_of
 from podwire.diagnosis.core.services.addresses import frontend_of, is_within
 from podwire.diagnosis.core.views.places import is_static_router, place_at
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import RuleOwner
 
@@ -116,7 +117,8 @@ def describe(loss: Loss, place: NetworkNamespace, made: Made) -> Finding:
         problem = f"{place} has lost its {noun} '{before}', which {command} removed"
     if loss.is_reply and effect["kind"] == "route":
         problem = f"The request arrives, but its reply does not: {problem}"
-    remedy = f"Undo that command: {undo_everywhere(made.node, made.change, loss.evidence)}"
+    undo = undo_everywhere(made.node, made.change, loss.evidence)
+    remedy = Remedy("Undo that command", undo, purpose="undo")
     consequence = "the address is not translated as before" if noun == "rule" else loss.fate
     if machines := loss.looping_machines:
         kind, consequence = FindingKind.ROUTING_LOOP, f"packets loop between {listed(machines)}"

@@ -18,6 +18,7 @@ from podwire.diagnosis.core.packets.journey import journey_of, place_of
 from podwire.diagnosis.core.services.addresses import frontend_of, services_at
 from podwire.diagnosis.core.views.objects import label, machine_of, subject
 from podwire.diagnosis.core.views.places import place_at, places
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.kube.client.meta import created_at
 
@@ -97,7 +98,7 @@ def _describe(place: NetworkNamespace, made: Made, service: Object, evidence: Ev
     removal = None
     if made.age_s <= _age_of_assignment(service, evidence):
         deletion = f"ip addr del {made.effect['subject']} dev {made.effect['device']}"
-        remedy = f"Leave it to the Service: {place.command(deletion)}"
+        remedy: str = Remedy("Leave it to the Service", place.command(deletion))
         removal = Removal((place.deletion(deletion),), needs_reaction=True)
     else:
         remedy = f"{place} may have had it first, so give one of the two another address."

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.command_lines import pipelines_of
 from podwire.diagnosis.core.diffs.writes import manifests_of
 from podwire.diagnosis.core.journal.undoing import application
+from podwire.diagnosis.core.model.finding import remedy_in
 from podwire.emulator.kube.changes.prerequisites import namespace_key, prerequisites, restorable
 from podwire.emulator.kube.changes.records import key_of
 
@@ -18,8 +19,8 @@ if TYPE_CHECKING:
 
 def with_prerequisites(finding: Finding, evidence: Evidence) -> Finding:
     """Return a finding whose remedy begins with the creations that it lacks."""
-    sentence, command = split_remedy(finding.remedy)
-    manifests = (obj for pipeline in pipelines_of(command) for obj in manifests_of(pipeline))
+    remedy = remedy_in(finding)
+    manifests = (obj for each in pipelines_of(remedy.command_line) for obj in manifests_of(each))
     created = [obj for obj in manifests if "apiVersion" in obj]
     deleted = dict(restorable(evidence.object_changes, evidence.changed_objects))
     for obj in created:
@@ -32,8 +33,8 @@ def with_prerequisites(finding: Finding, evidence: Evidence) -> Finding:
     needed = {key_of(each): each for obj in created for each in prerequisites(obj, deleted)}
     if not needed:
         return finding
-    commands = " && ".join((*map(application, needed.values()), command))
-    return replace(finding, remedy=f"{sentence} {commands}".lstrip())
+    creations = map(application, needed.values())
+    return replace(finding, remedy=remedy.with_commands(*creations, *remedy.commands))
 
 
 def _namespace(name: str) -> Object:

@@ -9,16 +9,14 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
-from podwire.diagnosis.core.commands.command_lines import split_remedy
-from podwire.diagnosis.core.model.finding import OPENS
+from podwire.emulator.base.remedy import Remedy
+from podwire.emulator.base.text.phrases import capitalized
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from podwire.diagnosis.core.model.finding import Finding
 
-# Advice can end with "(if CONDITION: COMMAND; if CONDITION: COMMAND)".
-_ALTERNATIVES: Final = re.compile(r" \((if [^:()]*: .*?)(?:; (unless [^:()]*))?\)(?=:?$)")
 # The command of such advice is not the one to try first, and may remove a machine.
 _LAST_RESORT: Final = re.compile(r"(?:, or remove|; if|[Oo]therwise,?) [^;]*$")
 # Advice that ends with one of these words needs an object once its command has moved.
@@ -33,38 +31,29 @@ class Part(NamedTuple):
     text: str
 
 
-def remedy_parts(remedy: str, diff: Sequence[str] = ()) -> list[Part]:
+def remedy_parts(sentence: str, diff: Sequence[str] = ()) -> list[Part]:
     """Return the lines of a remedy; only a warning or a better choice precedes its command."""
-    sentence, command, alternatives = _split(remedy)
-    changes = [Part("diff", line) for line in diff]
-    if not command or OPENS in sentence or _LAST_RESORT.search(sentence):
-        parts = [Part("advice", sentence), *changes, Part("command", command)]
+    remedy = Remedy.of(sentence)
+    advice = remedy.advice + (f" (unless {remedy.exception})" if remedy.exception else "")
+    command, changes = Part("command", remedy.command_line), [Part("diff", line) for line in diff]
+    if not remedy.commands:
+        parts = [Part("advice", f"{advice}." if remedy.alternatives else advice), *changes]
+    elif remedy.purpose == "opening" or _LAST_RESORT.search(advice):
+        parts = [Part("advice", f"{advice}:"), *changes, command]
     else:
-        parts = [Part("command", command), Part("advice", _completed(sentence)), *changes]
-    for alternative in alternatives:
-        condition, its_command = split_remedy(alternative[0].upper() + alternative[1:])
-        parts += [Part("advice", condition), Part("command", its_command)]
+        parts = [command, Part("advice", _completed(advice)), *changes]
+    others, last = [*remedy.alternatives], remedy
+    while last.fallback:
+        last = last.fallback
+        others.append(last.after("or"))
+    for other in others:
+        condition = capitalized(other.advice) + (":" if other.commands else "")
+        parts += [Part("advice", condition), Part("command", other.command_line)]
     return [part for part in parts if part.text]
 
 
-def _split(remedy: str) -> tuple[str, str, list[str]]:
-    """Return the sentence and the command of a remedy's first choice, and its alternatives."""
-    first, _, second = remedy.rpartition("; or ")
-    sentence, command = split_remedy(first)
-    if command:
-        return sentence, command, [f"or {second}"]
-    sentence, command = split_remedy(remedy)
-    found = _ALTERNATIVES.search(sentence)
-    if found is None:
-        return sentence, command, []
-    exception = f" ({found[2]})" if found[2] else ""
-    sentence = sentence[: found.start()] + exception + (":" if command else ".")
-    return sentence, command, re.split("; (?=if you )", found[1])
-
-
-def _completed(sentence: str) -> str:
+def _completed(advice: str) -> str:
     """Turn the words that introduce a command into a sentence that can follow it."""
-    advice = sentence.removesuffix(":")
     last_word = advice.rpartition(" ")[2].lower()
     if last_word in _NEEDS_OUTPUT:
         return f"{advice} this command's output."

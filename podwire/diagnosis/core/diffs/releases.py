@@ -9,9 +9,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.command_lines import pipelines_of
 from podwire.diagnosis.core.diffs.writes import targets_of
-from podwire.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, remedy_in
 from podwire.diagnosis.core.services.pods import TRANSIENT
 from podwire.diagnosis.core.views.claim_owners import CLAIM, claims_by_owner
 from podwire.diagnosis.core.views.helm import Release, release_of, revision_in
@@ -25,18 +25,20 @@ if TYPE_CHECKING:
 
 def with_release(finding: Finding, evidence: Evidence) -> Finding:
     """Return a finding whose remedy names the releases; it still ends with its command."""
-    sentence, command = split_remedy(finding.remedy)
+    remedy = remedy_in(finding)
+    command = remedy.command_line
     edited = targets_of(pipelines_of(command), evidence)
     advice = _advice(edited or _to_correct(finding, command, evidence), evidence)
-    if not advice or advice in finding.remedy:
+    if not advice or advice in remedy.advice:
         return finding
-    start = f"{sentence.rstrip(':.')}. " if sentence else ""
+    start = f"{remedy.advice.rstrip('.')}. " if remedy.advice else ""
     if edited:
-        warning = "A direct edit can fail the next upgrade, or be lost in it"
-        return replace(finding, remedy=f"{start}{advice} {warning}: {command}")
-    if command:
-        return replace(finding, remedy=f"{advice} {sentence or 'Run:'} {command}")
-    return replace(finding, remedy=start + advice)
+        advice = f"{start}{advice} A direct edit can fail the next upgrade, or be lost in it"
+    elif command:
+        advice = f"{advice} {remedy.advice or 'Run'}"
+    else:
+        advice = start + advice
+    return replace(finding, remedy=remedy.with_advice(advice))
 
 
 def _to_correct(finding: Finding, command: str, evidence: Evidence) -> list[tuple[str, Object]]:

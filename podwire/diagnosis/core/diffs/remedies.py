@@ -6,9 +6,9 @@ from dataclasses import replace
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.commands.command_lines import pipelines_of, split_remedy
+from podwire.diagnosis.core.commands.command_lines import pipelines_of
 from podwire.diagnosis.core.commands.data_loss import without_data_loss
-from podwire.diagnosis.core.model.finding import removal_of, removing
+from podwire.diagnosis.core.model.finding import remedy_in, removal_of, removing
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.views.helm import release_of
 from podwire.emulator.base.commands import suggest
@@ -35,7 +35,7 @@ def with_full_remedy(finding: Finding, evidence: Evidence) -> Finding:
     if removal and not removal.is_of_drop:
         finding = without_command(finding, removal, f"'{suggest('diagnose')}' tries that first")
     finding = _without_empty_patch(finding, evidence)
-    if " -f -" in finding.remedy:
+    if " -f -" in remedy_in(finding).command_line:
         from podwire.diagnosis.core.diffs.creations import with_prerequisites
 
         finding = with_prerequisites(finding, evidence)
@@ -44,7 +44,7 @@ def with_full_remedy(finding: Finding, evidence: Evidence) -> Finding:
 
         finding = with_release(finding, evidence)
     finding = without_data_loss(finding, evidence)
-    diff = _diff(finding.remedy, evidence)
+    diff = _diff(remedy_in(finding).command_line, evidence)
     return finding if diff == finding.diff else replace(finding, diff=diff)
 
 
@@ -63,14 +63,15 @@ def without_command(finding: Finding, removal: Removal, reason: str) -> Finding:
 
 def _without_empty_patch(finding: Finding, evidence: Evidence) -> Finding:
     """Remove a remedy's command if it consists of patches that change nothing."""
-    sentence, command = split_remedy(finding.remedy)
+    remedy = remedy_in(finding)
+    command = remedy.command_line
     if " patch " not in command:
         return finding
     from podwire.diagnosis.core.diffs.writes import is_empty_patch
 
     if not all(is_empty_patch(pipeline, evidence) for pipeline in pipelines_of(command)):
         return finding
-    advice = sentence.removesuffix(":") or "No repair is known"
+    advice = remedy.advice or "No repair is known"
     return replace(finding, remedy=f"{advice} (no command: the object already has these settings).")
 
 
@@ -79,15 +80,10 @@ def _has_releases(evidence: Evidence) -> bool:
     return any(map(release_of, chain(changed, *evidence.objects.values())))
 
 
-def _diff(remedy: str, evidence: Evidence) -> tuple[str, ...]:
-    if "{" not in remedy:
-        return ()
-    pipelines = pipelines_of(split_remedy(remedy)[1])
-    longest = 0
-    for pipeline in pipelines:
-        for words in pipeline:
-            longest = max([longest, *map(len, words)])
-    if longest <= MAX_READABLE_CHARACTERS:
+def _diff(command_line: str, evidence: Evidence) -> tuple[str, ...]:
+    pipelines = pipelines_of(command_line) if "{" in command_line else []
+    words = (word for pipeline in pipelines for command in pipeline for word in command)
+    if all(len(word) <= MAX_READABLE_CHARACTERS for word in words):
         return ()
     from podwire.diagnosis.core.diffs.rendering import diff_of
     from podwire.diagnosis.core.diffs.writes import writes_of

@@ -34,6 +34,7 @@ from podwire.diagnosis.core.views.resolvers import (
     resolver_of,
 )
 from podwire.diagnosis.core.views.selectors import WORKLOADS
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.counterfactuals import compact_json
 from podwire.emulator.kube.metallb import kinds as metallb
@@ -196,7 +197,7 @@ def shadowed(pod: Object, name: str, service: Object, evidence: Evidence) -> Fin
             f"In pod {label(pod)}, {name} is {address} because of {source}, "
             f"which hides Service {label(service)}"
         )
-        return _about_pod(FindingKind.HOSTS_SHADOW, pod, cause, f"Remove the entry: {command}")
+        return _about_pod(FindingKind.HOSTS_SHADOW, pod, cause, Remedy("Remove the entry", command))
     return None
 
 
@@ -243,7 +244,7 @@ def _blame_setting(
     if resolver and is_edited(resolver):
         cause += "; its /etc/resolv.conf is not the one that the kubelet wrote"
         command = _write_resolv_conf(pod, resolver["original"])
-        return _about_pod(kind, pod, cause, f"Restore the file: {command}")
+        return _about_pod(kind, pod, cause, Remedy("Restore the file", command))
 
     environment = items(pod["spec"]["containers"][0], "env")
     variables = _RESOLVER_VARIABLES.intersection(variable["name"] for variable in environment)
@@ -253,7 +254,7 @@ def _blame_setting(
     elif correction is not None:
         source = "dnsConfig"
         command = _change_spec(pod, {"dnsConfig": correction.fields}, evidence)
-        remedy = f"Recreate the pod with {correction.text}: {command}"
+        remedy = Remedy(f"Recreate the pod with {correction.text}", command)
     else:
         source = f"dnsPolicy {_dns_policy(pod)} and dnsConfig"
         remedy = _use_cluster_dns(pod, evidence)
@@ -271,7 +272,7 @@ def _use_cluster_dns(pod: Object, evidence: Evidence) -> str:
     """Return the remedy that gives a pod the dnsPolicy for cluster DNS."""
     policy = "ClusterFirstWithHostNet" if pod["spec"].get("hostNetwork") else "ClusterFirst"
     command = _change_spec(pod, {"dnsPolicy": policy}, evidence)
-    return f"Recreate the pod with dnsPolicy {policy}: {command}"
+    return Remedy(f"Recreate the pod with dnsPolicy {policy}", command)
 
 
 def _change_spec(pod: Object, spec: Object, evidence: Evidence) -> str:

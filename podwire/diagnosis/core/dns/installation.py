@@ -15,6 +15,7 @@ from podwire.agents.controllers.clusterdns.core import NAMESPACE, installed
 from podwire.diagnosis.core.model.finding import FindingKind
 from podwire.diagnosis.core.views.objects import kubectl, label
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.counterfactuals import compact_json
@@ -93,7 +94,7 @@ def with_changed_field(failure: Finding, evidence: Evidence) -> Finding | None:
                 failure,
                 cause=f"{failure.cause}; {kind} {label(original)} {difference.predicate}",
                 problem="",  # so that Finding derives it from the new cause
-                remedy=f"Restore it: {difference.command}",
+                remedy=Remedy("Restore it", difference.command),
             )
     return None
 

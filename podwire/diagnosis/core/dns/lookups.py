@@ -27,6 +27,7 @@ from podwire.diagnosis.core.services.addresses import is_unused
 from podwire.diagnosis.core.services.pods import TRANSIENT
 from podwire.diagnosis.core.views.objects import label, listed, subject
 from podwire.emulator.base.commands import advise, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.net.steps import DropOrigin
@@ -329,7 +330,9 @@ class _LookupCase:
         if lookup.error in UNANSWERED and self._query and self._query.steps:
             last_step = self._query.steps[-1]
             cause += f"; last seen on {last_step['node']}: {quoted(last_step['detail'])}"
-        remedy = f"Read the log of CoreDNS: kubectl -n {NAMESPACE} logs -l k8s-app=kube-dns"
+        remedy = Remedy(
+            "Read the log of CoreDNS", f"kubectl -n {NAMESPACE} logs -l k8s-app=kube-dns"
+        )
         about = Subject("Name", lookup.name)
         return Finding(FindingKind.UNKNOWN, Depth.UNKNOWN, cause, remedy, about)
 

@@ -13,7 +13,7 @@ from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.diagnosis.core.dns import server
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import (
     Depth,
     Finding,
@@ -21,6 +21,7 @@ from podwire.diagnosis.core.model.finding import (
     Subject,
     as_clause,
     causing,
+    remedy_in,
 )
 from podwire.diagnosis.core.services.addresses import services_at
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
@@ -40,6 +41,7 @@ from podwire.diagnosis.core.views.objects import (
 )
 from podwire.diagnosis.core.views.selectors import ANY_NAMESPACE
 from podwire.emulator.base.commands import advise
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.addon_kinds import BUILT_IN_LABEL
@@ -150,7 +152,7 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
         or _misspelled_in_other_namespace(name, evidence)
     )
     if hint is None:
-        remedy = "Create it, or use a name from: kubectl get services -A"
+        remedy = Remedy("Create it, or use a name from", "kubectl get services -A")
         return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, about)
     return Finding(hint.kind, Depth.SERVICE, f"{cause}; {hint.clause}", hint.remedy, about)
 
@@ -167,7 +169,7 @@ def _deleted(name: ServiceName, deletion: Undo, evidence: Evidence) -> Finding:
     consequence = f"{name.in_full(evidence)} does not exist"
     if hint := _in_other_namespace(name, evidence) or _misspelled(name, evidence):
         consequence += f"; {hint.clause}"
-    remedy = f"Create it again: {command_line(deletion)}"
+    remedy = by_undoing(deletion, "Create it again")
     about = Subject("Service", name.service, name.namespace)
     finding = Finding(FindingKind.NAME_DELETED, Depth.SERVICE, deletion.clause, remedy, about)
     return causing(finding, consequence)
@@ -202,7 +204,7 @@ def _not_a_service(name: ServiceName, evidence: Evidence) -> _Hint | None:
             return _Hint(
                 FindingKind.NAME_NOT_A_SERVICE,
                 f"{name.service} is a {kind}, which has no DNS name without a Service",
-                f"Create a Service: {kubectl('expose', obj, kind.lower(), '--port=PORT')}",
+                Remedy("Create a Service", kubectl("expose", obj, kind.lower(), "--port=PORT")),
             )
     return None
 
@@ -281,15 +283,15 @@ def _why_target_fails(
         of_target = why_not_external(replace(lookup, name=target), answer, evidence)
     if of_target is None:
         return _about_alias(alias, "it has no address")
-    remedy = f"{of_target.remedy}; or correct its externalName: {show(alias, 'service')}"
-    return _about_alias(alias, of_target.cause, remedy)
+    fallback = Remedy("correct its externalName", show(alias, "service"))
+    return _about_alias(alias, of_target.cause, remedy_in(of_target).with_fallback(fallback))
 
 
 def _about_alias(alias: Object, reason: str, remedy: str = "") -> Finding:
     """Return the finding that the target of an ExternalName Service does not resolve."""
     target = alias["spec"]["externalName"]
     cause = f"Service {label(alias)} is an alias of {target}, which does not resolve: {reason}"
-    remedy = remedy or f"Correct its externalName: {show(alias, 'service')}"
+    remedy = remedy or Remedy("Correct its externalName", show(alias, "service"))
     return about_service(FindingKind.EXTERNAL_NAME, alias, cause, remedy)
 
 
@@ -344,7 +346,7 @@ def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
         return _about_alias(
             service,
             reason="search domains do not apply to an alias",
-            remedy=f"Use the full name: {command}",
+            remedy=Remedy("Use the full name", command),
         )
     return None
 
@@ -359,14 +361,16 @@ def why_not_external(lookup: Lookup, answer: DnsAnswer | None, evidence: Evidenc
     kind, depth = FindingKind.DNS_UPSTREAM, Depth.CONFIGURATION
     if answer and not answer["upstream"]:
         reason = f"the Corefile forwards no queries for it: {answer['answered_by']} answers"
-        remedy = f"Check its plugin 'forward': {server.SHOW_COREFILE}"
+        remedy: str = Remedy("Check its plugin 'forward'", server.SHOW_COREFILE)
     elif lookup.error in ("NXDOMAIN", "NODATA"):
         kind, depth = FindingKind.NAME_UNKNOWN, Depth.SERVICE
         reason = "the upstream name server has no address for it"
         remedy = "Check the name's spelling"
     elif answer and not server.is_gateway(answer["upstream"], evidence):
         reason = f"CoreDNS gets no answer from its upstream server {answer['upstream']}"
-        remedy = f"Give {answer['answered_by']} a server that it can reach: {server.SHOW_COREFILE}"
+        remedy = Remedy(
+            f"Give {answer['answered_by']} a server that it can reach", server.SHOW_COREFILE
+        )
     elif lookup.error == "REFUSED":
         reason = "the cluster has no upstream name server"
         remedy = advise("Set 'externalDNS: true' in the cluster file", in_browser=_NO_INTERNET)
@@ -393,11 +397,10 @@ def _with_namespace_hint(finding: Finding, name: str, evidence: Evidence) -> Fin
     hint = _in_other_namespace(ServiceName(service, namespace), evidence)
     if hint is None or evidence.get("Namespace", namespace):
         return finding
-    alternative = finding.remedy[0].lower() + finding.remedy[1:]
     return replace(
         finding,
         cause=f"{finding.cause}; there is no namespace {namespace}, but {hint.clause}",
-        remedy=f"{hint.remedy} if you mean that Service. Otherwise, {alternative}",
+        remedy=remedy_in(finding).after(f"{hint.remedy} if you mean that Service. Otherwise,"),
     )
 
 
@@ -414,7 +417,7 @@ def _why_rewritten_fails(answer: DnsAnswer, evidence: Evidence) -> Finding | Non
         return None
     remedy = finding.remedy
     if service is None and finding.kind != FindingKind.NAME_DELETED:
-        remedy = f"Create the Service, or correct the rule's target: {server.SHOW_COREFILE}"
+        remedy = Remedy("Create the Service, or correct the rule's target", server.SHOW_COREFILE)
     cause = (
         f"{finding.cause}; CoreDNS rewrites {answer['question']} to {target}, and "
         f"{answer['answered_by']} answers {answer['error']}"

@@ -42,6 +42,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.net.addr import Prefix, format_ip
@@ -109,7 +110,7 @@ def is_gateway(address: str, evidence: Evidence) -> bool:
 def not_responding() -> Finding:
     """Return the finding that an injected fault makes the DNS pods discard queries."""
     cause = "Cluster DNS does not answer: its pods are ready, but drop every query on port 53"
-    remedy = f"Restore it: {suggest('heal', 'dns')}"
+    remedy = Remedy("Restore it", suggest("heal", "dns"))
     return Finding(FindingKind.DNS_DOWN, Depth.DAEMON, cause, remedy, _SERVICE)
 
 
@@ -122,7 +123,7 @@ def injected_fault(evidence: Evidence) -> Finding | None:
     if not delay_s:
         return None
     cause = f"Cluster DNS is slow: it delays each response by {duration(delay_s)}"
-    remedy = f"End the delay: {suggest('heal')}"
+    remedy = Remedy("End the delay", suggest("heal"))
     return Finding(FindingKind.DNS_SLOW, Depth.DAEMON, cause, remedy, _SERVICE)
 
 
@@ -232,7 +233,7 @@ def _missing_name_server(error: str, pod: Object, evidence: Evidence) -> Finding
         node,
         problem=f"/etc/resolv.conf on {node} has no name server",
         so="CoreDNS, which forwards to that file's servers, cannot start there",
-        remedy=f"Restore the file, and restart CoreDNS: {write} && {_RESTART}",
+        remedy=Remedy("Restore the file, and restart CoreDNS", write, _RESTART),
     )
 
 
@@ -244,7 +245,7 @@ def _corefile_error(log: str) -> Finding | None:
     error = errors[-1]
     kind = FindingKind.DNS_LOOP if "plugin/loop" in error else FindingKind.DNS_COREFILE
     cause = f"CoreDNS rejects its Corefile ({quoted(error)})"
-    return Finding(kind, Depth.CONFIGURATION, cause, f"Correct it: {SHOW_COREFILE}", _COREFILE)
+    return Finding(kind, Depth.CONFIGURATION, cause, Remedy("Correct it", SHOW_COREFILE), _COREFILE)
 
 
 def _missing_permissions(log: str, pod: Object) -> Finding | None:
@@ -258,7 +259,9 @@ def _missing_permissions(log: str, pod: Object) -> Finding | None:
         f"CoreDNS is not ready: RBAC forbids its service account {account} to list {resources}, "
         "which the ClusterRole and ClusterRoleBinding system:coredns should allow"
     )
-    remedy = f"Restore them: {recreate('apply', 'ClusterRole', 'ClusterRoleBinding')} && {_RESTART}"
+    remedy = Remedy(
+        "Restore them", recreate("apply", "ClusterRole", "ClusterRoleBinding"), _RESTART
+    )
     about = subject("Pod", pod)
     return Finding(FindingKind.DNS_FORBIDDEN, Depth.CONFIGURATION, cause, remedy, about)
 
@@ -275,7 +278,7 @@ def misplaced_service(evidence: Evidence, address: str) -> Finding:
         predicate = "does not exist"
         verb = "create"
     cause = f"Service {NAMESPACE}/kube-dns {predicate}"
-    remedy = f"Create it again: {recreate(verb, 'Service', address=address)}"
+    remedy = Remedy("Create it again", recreate(verb, "Service", address=address))
     finding = Finding(kind, Depth.CONFIGURATION, cause, remedy, _SERVICE)
     return causing(finding, f"nothing answers the queries of pods at {address}")
 

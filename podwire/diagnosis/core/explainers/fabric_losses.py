@@ -40,6 +40,7 @@ from podwire.diagnosis.core.views.objects import (
 )
 from podwire.diagnosis.core.views.places import machine_with, places
 from podwire.emulator.base.commands import advise, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text import phrases
 from podwire.emulator.host.control.node_changes import Deletion
 from podwire.emulator.kube.client.announcements import (
@@ -175,8 +176,8 @@ class _FabricLoss:
             return None
         cause = f"No machine has the address {self._address}."
         remedy = advise(
-            f"Use the address or name of a machine: {suggest('status')}",
-            in_browser="Use the address or name of a machine: kubectl get nodes -o wide",
+            Remedy("Use the address or name of a machine", suggest("status")),
+            in_browser=Remedy("Use the address or name of a machine", "kubectl get nodes -o wide"),
         )
         subject = Subject("Address", self._address)
         finding = Finding(FindingKind.UNUSED_ADDRESS, Depth.SERVICE, cause, remedy, subject)
@@ -206,13 +207,13 @@ class _FabricLoss:
         destination = self._destination_text(self._target) if self._target else self._address
         cycle = phrases.listed(machines)
         cause = f"Packets for {destination} circle between {cycle} until their TTL expires"
-        remedy = f"Compare their routes, as in: {on_node(culprit, ['ip route'])}"
+        remedy = Remedy("Compare their routes, as in", on_node(culprit, ["ip route"]))
         correction = ""
         if route := fabric.lookup(culprit, self._ip):
             cause += f": {culprit} has the route '{route_text(route)}'"
             if static_routers:
                 correction = self._correction(culprit, route)
-                remedy = f"Correct the route: {on_node(culprit, [correction])}"
+                remedy = Remedy("Correct the route", on_node(culprit, [correction]))
         finding = about_machine(FindingKind.ROUTING_LOOP, Depth.KERNEL, culprit, cause, remedy)
         return removing(finding, _removal(culprit, correction))
 
@@ -319,7 +320,7 @@ class _FabricLoss:
         if informed:
             kind = FindingKind.ROUTE_MISSING
             cause += f", unlike {listed(informed, 'routers')}"
-        remedy = f"Add a route there, or see what BGP brings: {on_node(router, ['ip route'])}"
+        remedy = Remedy("Add a route there, or see what BGP brings", on_node(router, ["ip route"]))
         return about_service(kind, service, f"{cause}.", remedy)
 
     def _missing_route(self, router: str, target: Machine) -> Finding:
@@ -333,16 +334,18 @@ class _FabricLoss:
             remedy = "Connect them in the cluster file's links, or use an address on a common link"
         elif without_bgp:
             cause += f"; {without_bgp[0]} has 'bgp: false', and neither learns nor announces routes"
-            remedy = f"Add the route: {self._static_routes(path, target)}"
+            remedy = Remedy("Add the route", *self._static_routes(path, target))
         elif self._ip not in target.addresses:
             cause += ": nodes send pods' packets without a tunnel, and none announces them by BGP"
             remedy = "Use a tunnel between subnets, or let the nodes peer with their routers"
         else:
-            remedy = f"See what its neighbors announce: {on_node(router, ['birdc show route all'])}"
+            remedy = Remedy(
+                "See what its neighbors announce", on_node(router, ["birdc show route all"])
+            )
         kind = FindingKind.ROUTE_MISSING
         return about_machine(kind, Depth.KERNEL, router, cause, remedy, peer=target.name)
 
-    def _static_routes(self, path: Sequence[Crossing], target: Machine) -> str:
+    def _static_routes(self, path: Sequence[Crossing], target: Machine) -> list[str]:
         """Return the commands that add the route on each router of a path that lacks it."""
         fabric = self._fabric
         lacking = [crossing for crossing in path if not fabric.lookup(crossing.near, self._ip)]
@@ -350,7 +353,7 @@ class _FabricLoss:
         for crossing in lacking or path[:1]:
             line = f"ip route add {self._prefix(target)} via {fabric.via(crossing)}"
             commands.append(on_node(crossing.near, [line]))
-        return " && ".join(commands)
+        return commands
 
     def _prefix(self, target: Machine) -> Prefix:
         """Return the subnet of a machine or of its pods that has the packet's address."""
@@ -441,7 +444,7 @@ def _useless_route(router: str, route: Route) -> Finding:
         advice, line = "See where BIRD has learned it", f"{client} show route {route['dst']} all"
     else:
         advice, line = "Correct or remove it", f"ip route del {text}"
-    remedy = f"{advice}: {on_node(router, [line])}"
+    remedy = Remedy(advice, on_node(router, [line]))
     finding = about_machine(FindingKind.STRAY_ROUTE, Depth.KERNEL, router, cause, remedy)
     return removing(finding, _removal(router, line))
 

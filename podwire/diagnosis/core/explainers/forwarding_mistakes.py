@@ -20,6 +20,7 @@ from podwire.diagnosis.core.model.finding import (
     Depth,
     FindingKind,
     about_machine,
+    advising_first,
     as_clause,
     with_effect,
 )
@@ -28,6 +29,7 @@ from podwire.diagnosis.core.packets.journey import ROOT, journey_of
 from podwire.diagnosis.core.packets.step_texts import route_text
 from podwire.diagnosis.core.services.addresses import is_within
 from podwire.diagnosis.core.views.places import machine_with, place_at
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text import phrases
 from podwire.emulator.net.steps import DropOrigin
 
@@ -87,7 +89,9 @@ class _LostPacket:
 
     def _mistake(self, kind: FindingKind, node: str, problem: str, correction: str) -> Finding:
         command = on_node(node, ["ip route" if self._evidence.version == 4 else "ip -6 route"])
-        remedy = f"Unless the routing protocol is still converging, {correction}; see: {command}"
+        remedy = Remedy(
+            f"Unless the routing protocol is still converging, {correction}; see", command
+        )
         if self._loss.is_reply:
             problem = f"The request arrives, but its reply does not: {as_clause(problem)}"
         return about_machine(kind, Depth.KERNEL, node, problem, remedy)
@@ -201,7 +205,7 @@ class _LostPacket:
         finding = _caused_by(fault.finding, f"{route}, although {_arrows(path)} works")
         stale = f"The routing protocol on {node} still uses the next hop {next_hop}, not a detour."
         correction = "Unless the routing protocol is still converging, make it route around this"
-        return replace(with_effect(finding, stale), remedy=f"{correction}. {finding.remedy}")
+        return advising_first(with_effect(finding, stale), f"{correction}.")
 
     # Asymmetric paths
 

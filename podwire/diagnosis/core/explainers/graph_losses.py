@@ -14,6 +14,7 @@ from podwire.diagnosis.core.datapath.loss import ROUTING_DROPS, losses_of
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
 from podwire.diagnosis.core.routing.detours import address_routing
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import parse_address
 from podwire.emulator.net.steps import DropOrigin
 
@@ -74,7 +75,9 @@ def _cause(loss: Loss, graph: Graph) -> Finding | None:
         return None
     problem = f"The route of {here} to {loss.target} needs a missing link ({missing})"
     routes = suggest("exec", here, "--", "ip", "route", "get", loss.target)
-    remedy = f"Wait until routing has converged, or make this route lead to a neighbor: {routes}"
+    remedy = Remedy(
+        "Wait until routing has converged, or make this route lead to a neighbor", routes
+    )
     return finding(FindingKind.WRONG_NEXT_HOP, problem, remedy)
 
 

@@ -31,6 +31,7 @@ from podwire.diagnosis.core.services.addresses import services_at
 from podwire.diagnosis.core.services.pod_duplicates import shared_with_devices
 from podwire.diagnosis.core.views.objects import machine_of
 from podwire.diagnosis.core.views.places import machine_with, place_at, place_with
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.client.announcements import announcing_node
 from podwire.emulator.net.faults import HEAL_HINT, MACHINE, SNAT_RACE
 from podwire.emulator.net.steps import DropOrigin
@@ -330,7 +331,7 @@ def _describe_entry(
         neighbour, peer = f"{owner} ({ip})", owner.node
     cause = f"{place} has a {state} {table} entry with the wrong MAC address {mac} for {neighbour}"
     removal = place.command(f"ip neigh del {ip} dev {device}")
-    remedy = f"Delete the entry: {removal}"
+    remedy = Remedy("Delete the entry", removal)
     return place.finding(FindingKind.WRONG_NEIGHBOUR, Depth.KERNEL, cause, remedy, peer)
 
 

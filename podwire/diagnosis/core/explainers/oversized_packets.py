@@ -30,6 +30,7 @@ from podwire.diagnosis.core.routing.deviations import (
     sentence,
 )
 from podwire.diagnosis.core.views.places import place_at
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.net.steps import RuleOwner
 from podwire.emulator.net.wire.ipv6 import MIN_MTU
@@ -127,7 +128,7 @@ def explain_too_big(loss: Loss, drop: Step) -> Finding:
         if not repairs or block_age_s < mtu_age_s + TOGETHER_S:
             kind, depth = FindingKind.MTU_BLACK_HOLE, Depth.FIREWALL
             opening = unblocking(blocked.place, blocked.drop, loss.exchange.steps, loss.evidence)
-            repairs[f"let {icmp} pass"] = opening.commands
+            repairs[f"let {icmp} pass"] = opening.command_line
     elif not loss.journey.errors:
         cause += f" without an {icmp} error"
     remedy = _remedy(repairs, limit - overhead, place.version)
@@ -246,6 +247,4 @@ def _remedy(repairs: Mapping[str, str], limit: int, version: int) -> str:
         return f"Raise the link's MTU by {MIN_MTU - limit} or more, because IPv6 needs {MIN_MTU}"
     if not repairs:
         return f"Raise the link's MTU, or lower the pods' to fit {limit}"
-    actions = " and ".join(repairs)
-    commands = " && ".join(repairs.values())
-    return f"{capitalized(actions)}: {commands}"
+    return Remedy(capitalized(" and ".join(repairs)), *repairs.values())

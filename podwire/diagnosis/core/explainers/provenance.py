@@ -36,7 +36,12 @@ from podwire.diagnosis.core.routing.deviations import (
     table_route_clause,
 )
 from podwire.diagnosis.core.services.addresses import is_within
-from podwire.diagnosis.core.views.places import is_static_router, place_at, place_with
+from podwire.diagnosis.core.views.places import (
+    deletion_commands,
+    is_static_router,
+    place_with,
+)
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.model.attempt import Attempt
@@ -133,12 +138,9 @@ def _finding(loss: Loss, suspect: Suspect, evidence: Evidence) -> Finding:
 def _with_accomplices(finding: Finding, suspect: Suspect, evidence: Evidence) -> Finding:
     """Extend a suspect's finding to the others without which its deletion has no effect."""
     removal = joint_removal((suspect, *suspect.accomplices))
-    commands = []
-    for node, netns, command in removal.deletions:
-        if place := place_at(evidence, node, netns):
-            commands.append(str(place.command(command)))
+    commands = deletion_commands(removal.deletions, evidence)
     others = [f"{sentence(e.place, e.deviation)}." for e in suspect.accomplices if e.deviation]
-    remedy = f"Repair all of them: {' && '.join(commands)}"
+    remedy = Remedy("Repair all of them", *commands)
     return removing(replace(finding, remedy=remedy, effects=(*finding.effects, *others)), removal)
 
 

@@ -34,6 +34,7 @@ from podwire.diagnosis.core.views.objects import (
     protocol_of,
     punctuated,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.client.meta import service_versions
 from podwire.emulator.userland.ingress.core.routes import is_controller
 
@@ -97,7 +98,7 @@ def explain_other_family(attempt: Attempt, evidence: Evidence) -> Finding | None
         if not service["spec"].get("selector"):
             advice += f", and an IPv{version} EndpointSlice"
         command = patch(service, "service", ("spec", "ipFamilyPolicy"), "PreferDualStack")
-        remedy = f"{advice}: {command}"
+        remedy = Remedy(advice, command)
     cause = f"Service {label(service)} has no IPv{version} address: {reason}."
     return about_service(FindingKind.SERVICE_FAMILY, service, cause, remedy)
 

@@ -15,6 +15,7 @@ from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.diagnosis.core.services.addresses import services_at
 from podwire.diagnosis.core.views.objects import kubectl, label
 from podwire.diagnosis.core.views.places import machine_with, place_with
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.datapath.loss import Loss
@@ -44,14 +45,18 @@ def _finding(loss: Loss, device: str, evidence: Evidence) -> Finding:
 
     if owner := place_with(evidence, address) or machine_with(evidence, address):
         problem += f", although {owner} has that address"
-        remedy = f"Check that {owner} is on that link, or correct the route; see: {route}"
+        remedy: str = Remedy(
+            f"Check that {owner} is on that link, or correct the route; see", route
+        )
     elif services := services_at(address, evidence):
         problem += f": nothing on that link announces this address of Service {label(services[0])}"
         describe = kubectl("describe", services[0], "service")
-        remedy = f"Route the address to a node, or let a load balancer announce it; see: {describe}"
+        remedy = Remedy(
+            "Route the address to a node, or let a load balancer announce it; see", describe
+        )
     else:
         problem += ": no machine, pod or Service has that address"
         remedy = "Correct the address, or give it to a machine on that link."
         if is_gateway:
-            remedy = f"Correct the route, or give its gateway that address; see: {route}"
+            remedy = Remedy("Correct the route, or give its gateway that address; see", route)
     return place.finding(FindingKind.NO_NEIGHBOUR, Depth.SERVICE, problem, remedy)

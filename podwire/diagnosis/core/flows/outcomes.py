@@ -42,6 +42,7 @@ from podwire.diagnosis.core.services.standby import has_only_local_clients
 from podwire.diagnosis.core.views.objects import label
 from podwire.diagnosis.core.views.places import machine_with
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text import phrases
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 
@@ -351,5 +352,5 @@ def _unexplained(attempt: Attempt, node: str, evidence: Evidence) -> Finding:
     if client.namespace != "default":
         options += ["-n", client.namespace]
     trace = suggest("trace", *options, client.pod or client.node, target.label)
-    remedy = f"See each step: {trace}"
+    remedy = Remedy("See each step", trace)
     return about_machine(FindingKind.TRAFFIC_LOST, Depth.UNKNOWN, node, cause, remedy)

@@ -24,12 +24,18 @@ from podwire.diagnosis.core.flows.flow_plan import ends_of, planned_flows
 from podwire.diagnosis.core.flows.overlaps import first_overlap, lost_subnets
 from podwire.diagnosis.core.model.attempt import Effect, Flow
 from podwire.diagnosis.core.model.families import version_of
-from podwire.diagnosis.core.model.finding import Removal, removing
+from podwire.diagnosis.core.model.finding import Removal, remedy_in, removing
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.packets.journey import with_port
 from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.services.addresses import is_within
-from podwire.diagnosis.core.views.places import machine_with, place_at, place_with, places
+from podwire.diagnosis.core.views.places import (
+    deletion_commands,
+    machine_with,
+    place_with,
+    places,
+)
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
@@ -38,7 +44,6 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding
     from podwire.diagnosis.core.views.places import NetworkNamespace
-    from podwire.emulator.host.control.node_changes import Deletion
 
 # The remedies of one diagnosis that are tried; each costs a walk.
 MAX_REMOVALS: Final = 16
@@ -161,24 +166,15 @@ def judged(
             if ranges:
                 reason += f". That overlaps {ranges}; change one of them"
             return without_command(finding, Removal((deletion,)), reason)
-        commands = _command_line(plan.deletions, evidence)
+        commands = deletion_commands(plan.deletions, evidence)
         advice = f"Keep it for {overlap.serves}, and add an exception for {ranges}"
-        return removing(replace(finding, remedy=f"{advice}: {commands}"), None)
+        return removing(replace(finding, remedy=Remedy(advice, *commands)), None)
     if objection:
         return without_command(finding, removal, objection)
+    remedy = remedy_in(finding)
     if plan and (copies := plan.deletions[len(removal.deletions) :]):
-        remedy = f"{finding.remedy} && {_command_line(copies, evidence)}"
-        finding = replace(finding, remedy=remedy)
+        remedy = remedy.with_commands(*remedy.commands, *deletion_commands(copies, evidence))
     if subnets := lost_subnets(removal, evidence):
-        advice, _, line = finding.remedy.partition(": ")
-        remedy = f"{advice}, which removes the subnet {listed(subnets, 'subnets')}: {line}"
-        finding = replace(finding, remedy=remedy)
-    return removing(finding, None)
-
-
-def _command_line(deletions: Sequence[Deletion], evidence: Evidence) -> str:
-    commands = []
-    for node, netns, command in deletions:
-        if place := place_at(evidence, node, netns):
-            commands.append(str(place.command(command)))
-    return " && ".join(commands)
+        lost = listed(subnets, "subnets")
+        remedy = remedy.with_advice(f"{remedy.advice}, which removes the subnet {lost}")
+    return removing(replace(finding, remedy=remedy), None)

@@ -11,7 +11,8 @@ from podwire.diagnosis.core.model.finding import Depth, FindingKind, Subject
 from podwire.diagnosis.core.services.containers import PodProblem, killing_probe
 from podwire.diagnosis.core.services.kubelet_probes import with_listeners
 from podwire.diagnosis.core.views.objects import kubectl, label, last_warning, subject
-from podwire.emulator.base.commands import log_of
+from podwire.emulator.base.commands import reading_log
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.meta import is_deleting
@@ -83,7 +84,7 @@ def last_injection_s(evidence: Evidence) -> float:
 def _session(node: str, record: LapseRecord, periods: list[Period], evidence: Evidence) -> Lapsing:
     peer = record["subject"]
     article = "the " if peer.endswith(" server") else ""
-    log = log_of(node, is_supervised=evidence.is_supervised)
+    advice = "Find out what interrupts it in the node's log"
     return Lapsing(
         subject=Subject("Machine", node),
         node=node,
@@ -93,7 +94,7 @@ def _session(node: str, record: LapseRecord, periods: list[Period], evidence: Ev
         name=f"{node}'s {_SESSIONS[record['kind']]} {article}{peer}",
         participle="gone down",
         why=f"the last error was {quoted(record['detail'])}" if record["detail"] else "",
-        remedy=f"Find out what interrupts it in the node's log: {log}",
+        remedy=reading_log(advice, node, is_supervised=evidence.is_supervised),
     )
 
 
@@ -129,20 +130,21 @@ def _restarts(pod: Object, name: str, detail: str, evidence: Evidence) -> tuple[
     """Return the participle, the reason and the remedy for a container that has been restarted."""
     if "liveness probe" in last_warning(pod, evidence, "Killing", container=name):
         why = _failed_probe(pod, name, "liveness", evidence)
-        remedy = f"Correct the livenessProbe of container {name}, or the server."
-        problem = PodProblem(FindingKind.POD_PROBE, why, remedy)
+        advice = f"Correct the livenessProbe of container {name}, or the server."
+        problem = PodProblem(FindingKind.POD_PROBE, why, Remedy(advice, purpose="guess"))
         if probe := killing_probe(pod, name, evidence):
             problem = with_listeners(problem, probe, evidence)
         return _RESTARTED, problem.predicate, problem.remedy
     log = kubectl("logs", pod, "", "-c", name, "--previous")
-    return _RESTARTED, f"its container {name} ends with {detail}", f"Read its last log: {log}"
+    return _RESTARTED, f"its container {name} ends with {detail}", Remedy("Read its last log", log)
 
 
 def _unreadiness(pod: Object, name: str, detail: str, evidence: Evidence) -> tuple[str, str, str]:
     """Return the same for a container whose readiness probe has failed."""
-    remedy = (
+    remedy = Remedy(
         f"Correct what the readinessProbe of container {name} tests, or raise its "
-        f"failureThreshold; see: {kubectl('describe', pod, 'pod')}"
+        f"failureThreshold; see",
+        kubectl("describe", pod, "pod"),
     )
     return "become unready", _failed_probe(pod, name, "readiness", evidence), remedy
 

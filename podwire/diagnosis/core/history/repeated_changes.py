@@ -24,6 +24,7 @@ from podwire.diagnosis.core.history.periods import (
 from podwire.diagnosis.core.journal.change_texts import of_machine, of_object
 from podwire.diagnosis.core.model.finding import Subject
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.changes.records import key_of, object_of
 
 if TYPE_CHECKING:
@@ -147,10 +148,10 @@ class Repeated(NamedTuple):
         if self.job:
             return self._end_job(evidence)
         if self.is_of_program:
-            return f"Stop the program that runs this command; see: {suggest('changes')}"
+            return Remedy("Stop the program that runs this command; see", suggest("changes"))
         change = self.entries[-1].of_object
         as_actor = f" as {change['actor']}" if change else ""
-        return f"If a program repeats it{as_actor}, stop that; see: {suggest('changes')}"
+        return Remedy(f"If a program repeats it{as_actor}, stop that; see", suggest("changes"))
 
     def _end_job(self, evidence: Evidence) -> str:
         """Return the remedy for a job, which may be ended between its change and its repair."""
@@ -170,7 +171,7 @@ class Repeated(NamedTuple):
                 break
         steps = [f"kill {self.job}", *(f"{shlex.join(words)} 2>/dev/null" for words in commands)]
         script = "; ".join([*steps, "true"] if commands else steps)
-        return f"{advice}: {suggest('exec', last.node, '--', 'sh', '-c', script)}"
+        return Remedy(advice, suggest("exec", last.node, "--", "sh", "-c", script))
 
 
 def entries_of(evidence: Evidence) -> Sequence[Entry]:

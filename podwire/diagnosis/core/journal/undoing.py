@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Finding, Subject
 from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.kube.changes.commands import edit, merge_patch, needs_new_object, resource_of
 from podwire.emulator.kube.counterfactuals import compact_json, kubectl
@@ -49,6 +50,11 @@ def continued(finding: Finding, clause: str, remedy: str | None = None) -> Findi
     """Return a finding whose cause ends with another clause, optionally with another remedy."""
     cause = f"{finding.cause.removesuffix('.')}; {clause.removesuffix('.')}."
     return replace(finding, cause=cause, remedy=finding.remedy if remedy is None else remedy)
+
+
+def by_undoing(undo: Undo, advice: str = "Undo that change") -> Remedy:
+    """Return the remedy that takes a change back."""
+    return Remedy(advice, command_line(undo), purpose="undo")
 
 
 def command_line(undo: Undo) -> str:

@@ -9,14 +9,12 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
-from typing import Final, NamedTuple
+from typing import NamedTuple
 
 from podwire.diagnosis.core.model.change import Change  # noqa: TC001 - for get_type_hints
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.printable import printable
 from podwire.emulator.host.control.node_changes import ChangeKey, Deletion
-
-# The start of each remedy that allows something which is not known to have worked.
-OPENS: Final = "This opens"
 
 
 class FindingKind(StrEnum):
@@ -327,7 +325,7 @@ class Finding:
     diff: tuple[str, ...] = ()
     replaced_kinds: tuple[FindingKind, ...] = ()
     # The commands of a remedy that has yet to be tried, and what it deletes; see ``removing``.
-    _untried: tuple[str, Removal] | None = field(
+    _untried: tuple[tuple[str, ...], Removal] | None = field(
         default=None, kw_only=True, repr=False, compare=False
     )
 
@@ -335,10 +333,21 @@ class Finding:
         object.__setattr__(self, "kind", FindingKind.of(self.kind))
         if not self.problem:
             object.__setattr__(self, "problem", self.cause.removesuffix(_period(self.cause)))
-        for name in ("cause", "remedy", "problem", "consequence"):
+        object.__setattr__(self, "remedy", Remedy.of(self.remedy))
+        for name in ("cause", "problem", "consequence"):
             object.__setattr__(self, name, printable(getattr(self, name)))
         object.__setattr__(self, "effects", tuple(map(printable, self.effects)))
         object.__setattr__(self, "diff", tuple(map(printable, self.diff)))
+
+    @property
+    def commands(self) -> tuple[str, ...]:
+        """The remedy's command lines for a shell, in order; some only show where to look."""
+        return remedy_in(self).commands
+
+
+def remedy_in(finding: Finding) -> Remedy:
+    """Return a finding's remedy with its fields."""
+    return Remedy.of(finding.remedy)
 
 
 def _period(sentence: str) -> str:
@@ -356,15 +365,20 @@ def causing(finding: Finding, consequence: str) -> Finding:
 
 def removing(finding: Finding, removal: Removal | None) -> Finding:
     """Return a finding whose remedy is shown only after a trial of the removal, if there is one."""
-    commands = finding.remedy.partition(": ")[2]
-    untried = (commands, removal) if removal and removal.deletions else None
+    untried = (finding.commands, removal) if removal and removal.deletions else None
     return replace(finding, _untried=untried)
 
 
 def removal_of(finding: Finding) -> Removal | None:
     """Return what a finding's remedy deletes, unless it has been tried or replaced."""
-    commands, removal = finding._untried or ("", None)
-    return removal if commands in finding.remedy else None
+    commands, removal = finding._untried or ((), None)
+    return removal if all(map(remedy_in(finding).runs, commands)) else None
+
+
+def advising_first(finding: Finding, sentence: str) -> Finding:
+    """Return a finding whose remedy begins with another sentence."""
+    remedy = remedy_in(finding)
+    return replace(finding, remedy=remedy.with_advice(f"{sentence} {remedy.advice}"))
 
 
 def with_effect(finding: Finding, effect: str) -> Finding:

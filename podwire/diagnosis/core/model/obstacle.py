@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Depth, replacing
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text import phrases
 
 if TYPE_CHECKING:
@@ -191,4 +192,4 @@ def on_node(node: str, commands: Iterable[str | Sequence[str]]) -> str:
 
 def heal_all() -> str:
     """Return the remedy for a link whose fault cannot be healed separately."""
-    return f"Restore the link; this command ends all injected faults: {suggest('heal')}"
+    return Remedy("Restore the link; this command ends all injected faults", suggest("heal"))

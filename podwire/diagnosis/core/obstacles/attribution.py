@@ -9,9 +9,8 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.model.finding import Depth, FindingKind, as_clause
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, as_clause, remedy_in
 from podwire.diagnosis.core.model.obstacle import API_SERVER, Breaks
-from podwire.diagnosis.core.services.containers import is_guess_about_probe
 from podwire.diagnosis.core.views.objects import selected_pods
 from podwire.diagnosis.core.views.selectors import WORKLOADS, selected
 from podwire.emulator.kube.apimachinery.objects import is_true
@@ -83,7 +82,7 @@ def _session_fault(
     finding: Finding, evidence: Evidence, obstacles: Sequence[Obstacle]
 ) -> Obstacle | None:
     """Return the obstacle of the sessions that a failed probe tests, or None."""
-    if not is_guess_about_probe(finding.remedy):
+    if remedy_in(finding).purpose != "guess":
         return None
     key = finding.subject.namespace, finding.subject.name
     for name, node in evidence.nodes.items():

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.diagnosis.core.model.finding import remedy_in
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.kube.apimachinery.times import human_duration
 
@@ -32,7 +33,7 @@ def change_lines(finding: Finding) -> list[str]:
     is_abridged = len(finding.changes) > MAX_CHANGES_SHOWN
     for change in finding.changes[:MAX_CHANGES_SHOWN]:
         lines.append(f"{_LABEL}{human_duration(change.age_s)} ago, {change.summary}")
-        if not change.undo or change.undo in finding.remedy:
+        if not change.undo or remedy_in(finding).runs(change.undo):
             continue
         if len(change.undo) > MAX_UNDO_CHARACTERS:
             is_abridged = True

@@ -49,6 +49,8 @@ def finding_as_json(finding: Finding) -> dict[str, Any]:
     """Return a finding as plain values."""
     return {
         **{name: value for name, value in asdict(finding).items() if not name.startswith("_")},
+        "remedy": str(finding.remedy),
+        "commands": list(finding.commands),
         "kind": finding.kind.value,
         "depth": finding.depth.name.lower(),
         "subject": finding.subject._asdict(),

@@ -10,8 +10,12 @@ import re
 import textwrap
 from typing import Final
 
-from podwire.diagnosis.core.commands.command_lines import split_remedy
-
+# The programs with which the command line of a remedy can begin.
+PROGRAMS: Final = (
+    *("podwire ", "kubectl ", "calicoctl ", "echo ", "printf "),
+    # These restore a separately started component.
+    *("docker ", "podman ", "kill ", "cd "),
+)
 _LABEL: Final = re.compile(
     r"""
       [ ✗]\ [a-z]\S*\ {2,}(?:\S+\ {2,})?     # a step's kind, and its place if it has one
@@ -32,14 +36,12 @@ def wrap_report(text: str, columns: int) -> str:
     indent = ""
     for line in text.split("\n"):
         if indent and line.startswith(indent):
-            rest = line.removeprefix(indent)
-            is_advice = not rest.startswith(" ") and not split_remedy(rest)[1]
+            is_advice = not line.removeprefix(indent).startswith((" ", *PROGRAMS))
             lines.append(_filled(line, columns, indent) if is_advice else line)
         elif label := _REMEDY.match(line):
             indent = " " * label.end()
             # Advice can have a command in its middle, unless it only introduces the lines below it.
-            is_introduction = split_remedy(line[label.end() :])[0].endswith(":")
-            lines.append(_filled(line, columns, indent) if is_introduction else line)
+            lines.append(_filled(line, columns, indent) if line.endswith(":") else line)
         else:
             indent = indent if not line else ""  # a diff can have empty lines
             lines.append(_wrap_line(line, columns))

@@ -23,8 +23,12 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.networkpolicy.core.flows import Flow
 from podwire.agents.networkpolicy.core.verdicts import first_match
 from podwire.diagnosis.core.journal.search import after, after_all, search
-from podwire.diagnosis.core.journal.undoing import caused_by, changed_subject, command_line
-from podwire.diagnosis.core.model.finding import as_clause
+from podwire.diagnosis.core.journal.undoing import (
+    by_undoing,
+    caused_by,
+    changed_subject,
+)
+from podwire.diagnosis.core.model.finding import advising_first, as_clause
 from podwire.diagnosis.core.policies.evaluation import (
     end_at,
     is_allowed,
@@ -177,7 +181,7 @@ def _without_logging_policy(
     if outcome.opened:
         return finding
     reason = "The new policy only logs, but blocks even cluster DNS."
-    return replace(finding, remedy=f"{reason} {_remedy(outcome, evidence)}")
+    return advising_first(replace(finding, remedy=_remedy(outcome, evidence)), reason)
 
 
 def _blaming(undo: Undo, finding: Finding, flow: Flow, evidence: Evidence) -> Finding:
@@ -210,7 +214,7 @@ def _remedy(outcome: _Outcome, evidence: Evidence) -> str:
         losses.append(f"takes pods out of Service {listed(map(label, services))}")
     if losses:
         action += f", which also {' and '.join(losses)}"
-    return f"If that was not intended, {action}: {command_line(undo)}"
+    return by_undoing(undo, f"If that was not intended, {action}")
 
 
 def _services_left(undo: Undo, evidence: Evidence) -> list[Object]:

@@ -50,6 +50,7 @@ from podwire.diagnosis.core.policies.remedies import admit
 from podwire.diagnosis.core.services.addresses import frontend_of, node_at
 from podwire.diagnosis.core.services.proxy_pods import backends
 from podwire.diagnosis.core.views.objects import label, patch, selected_pods
+from podwire.emulator.base.remedy import Purpose, Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.net.steps import RuleOwner
 
@@ -62,7 +63,6 @@ if TYPE_CHECKING:
     from podwire.emulator.net.steps import MatchedRule
 
 # Begins the remedy that adds a rule to a policy, for traffic that the cluster does not depend on.
-MAY_BE_INTENDED: Final = "The policy may be intended; if not,"
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 # By IP version, an address outside the cluster that no rule is written for.
 _STRANGERS: Final = {4: "198.51.100.77", 6: "2001:db8:77::77"}
@@ -222,8 +222,8 @@ def _responsible_policy(
     for ruling in tier_rulings:
         if ruling.action == "deny":
             cause = decision(ruling, flow, traffic)
-            remedy = (
-                f"If that is not intended, allow it in an earlier rule; see: {ruling.show_command}"
+            remedy: str = Remedy(
+                "If that is not intended, allow it in an earlier rule; see", ruling.show_command
             )
             return _about_policy(FindingKind.POLICY_DENY, ruling, cause, remedy)
 
@@ -246,14 +246,14 @@ def _responsible_policy(
 def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence: Evidence) -> str:
     """Return the remedy that admits denied flows; the first one is the one that failed."""
     first = flows[0]
-    if need := why_needed(first, evidence):
-        opening = f"{need}, so"
-    else:
-        opening = MAY_BE_INTENDED
+    need = why_needed(first, evidence)
+    opening = f"{need}, so" if need else "The policy may be intended; if not,"
+    purpose: Purpose = "repair" if need else "admission"
     own = [flow for flow in flows if (flow.direction, flow.own) == (first.direction, first.own)]
     command = _admission(own, closest, service, evidence)
     if not command:
-        return f"{opening} add a rule for only this client and port; see: {closest.show_command}"
+        advice = f"{opening} add a rule for only this client and port; see"
+        return Remedy(advice, closest.show_command, purpose=purpose)
 
     is_for_all = _is_for_all_its_pods(first, closest, evidence)
     traffic = "these queries for all pods of the policy" if is_for_all else "only this traffic"
@@ -266,7 +266,7 @@ def _remedy(flows: list[Flow], closest: Ruling, service: Object | None, evidence
             commands.append(further)
             if is_query and "DNS" not in traffic:
                 traffic += ", and the queries to cluster DNS that policies block too"
-    return f"{opening} admit {traffic}: {' && '.join(commands)}"
+    return Remedy(f"{opening} admit {traffic}", *commands, purpose=purpose)
 
 
 def _is_for_all_its_pods(flow: Flow, closest: Ruling, evidence: Evidence) -> bool:
@@ -382,16 +382,17 @@ def _masqueraded_source(
     else:
         change = f"sends from its address {source.ip} on the route to {flow.destination.ip}"
     cause = f"{ruling} allows {client.pod or client.node} ({client.ip}), but {source.name} {change}"
-    remedy = f"Connect from a pod, or to the pod's own address; see: {ruling.show_command}"
+    remedy = Remedy("Connect from a pod, or to the pod's own address; see", ruling.show_command)
 
     frontend = frontend_of(exchange, evidence)
     if frontend and frontend.kind != "cluster":
         service = frontend.service
         if service["spec"].get("externalTrafficPolicy") == "Cluster":
             cause += f", as Service {label(service)} has externalTrafficPolicy Cluster"
-            remedy = (
+            remedy = Remedy(
                 "Keep the source with externalTrafficPolicy Local, and connect to a node that has "
-                f"a pod: {patch(service, 'service', ('spec', 'externalTrafficPolicy'), 'Local')}"
+                "a pod",
+                patch(service, "service", ("spec", "externalTrafficPolicy"), "Local"),
             )
     return _about_policy(FindingKind.POLICY_MASQUERADE, ruling, cause, remedy)
 

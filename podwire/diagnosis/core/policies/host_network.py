@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from podwire.agents.networkpolicy.core.flows import End
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import caused_by, command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing, caused_by
 from podwire.diagnosis.core.model.finding import as_clause
 from podwire.diagnosis.core.policies.changes import deciding_undos
 from podwire.diagnosis.core.policies.evaluation import is_allowed
@@ -46,9 +46,10 @@ def with_host_network(
         # The connection has also worked from the node's address.
         return None
     consequence = f"its pods have their node's address, and {as_clause(finding.cause)}"
-    remedy = (
+    remedy = by_undoing(
+        undo,
         "If that was not intended, undo that change, which replaces the pods and frees "
-        f"their ports on the nodes: {command_line(undo)}"
+        "their ports on the nodes",
     )
     return replace(caused_by(undo, finding, consequence), remedy=remedy)
 

@@ -38,6 +38,7 @@ from podwire.diagnosis.core.views.selectors import (
     selected,
 )
 from podwire.emulator.base.commands import advise
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.addon_kinds import NOT_ENFORCED, is_unenforced_policy
@@ -305,5 +306,5 @@ def _selects_no_pod(obj: Object, intended_pod: Object | None) -> Finding:
 
 def _about_policy(kind: FindingKind, obj: Object, cause: str, advice: str) -> Finding:
     """Return a finding about a NetworkPolicy, whose remedy shows it."""
-    remedy = f"{advice}; see: {show(obj, 'networkpolicy')}"
+    remedy = Remedy(f"{advice}; see", show(obj, "networkpolicy"))
     return Finding(kind, Depth.SERVICE, cause, remedy, subject("NetworkPolicy", obj))

@@ -30,6 +30,7 @@ from podwire.diagnosis.core.policies.evaluation import end_at, is_allowed, traff
 from podwire.diagnosis.core.services.sockets import is_closed
 from podwire.diagnosis.core.views.objects import label, listed, show, subject
 from podwire.diagnosis.core.views.selectors import ANY_NAMESPACE, WITH_PODS, selected
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.changes.records import ObjectKey
 
@@ -225,7 +226,9 @@ def _notes(peers: list[_Peer]) -> Iterator[Finding]:
             FindingKind.POLICY_PEER_UNMATCHED,
             Depth.SERVICE,
             f"NetworkPolicy {label(policy)} allows {listed(texts)}, but there are no such pods",
-            f"Correct the selector if it is for running pods; see: {show(policy, 'networkpolicy')}",
+            Remedy(
+                "Correct the selector if it is for running pods; see", show(policy, "networkpolicy")
+            ),
             subject("NetworkPolicy", policy),
             is_note=True,
         )

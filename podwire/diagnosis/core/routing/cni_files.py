@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
 from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle, listed, on_node
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import Prefix, ip_version, parse_address
 
 if TYPE_CHECKING:
@@ -74,7 +75,7 @@ def _finding(node: str, conf: ForeignCni, evidence: Evidence, so: str = "") -> F
         disable = on_node(node, [("mv", file, f"{file}.disabled")])
         afterwards = ", and then recreate the pods that it has connected" if conf["pod_ips"] else ""
         problem = f"{node}'s first CNI configuration is {file} instead of {evidence.network}'s"
-        remedy = f"If that file is a leftover, disable it{afterwards}: {disable}"
+        remedy: str = Remedy(f"If that file is a leftover, disable it{afterwards}", disable)
     else:
         problem = f"{node} still has pods from its former CNI configuration {file}"
         remedy = f"Recreate the pods at {listed(conf['pod_ips'], 'addresses')}."

@@ -24,6 +24,7 @@ from podwire.diagnosis.core.routing.missing_network import (
 from podwire.diagnosis.core.routing.registrations import how_to_register, is_unregistered
 from podwire.diagnosis.core.views.places import is_router
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.reasons import Reason
 
 if TYPE_CHECKING:
@@ -95,7 +96,7 @@ def _fault_of(evidence: Evidence, name: str, report: DaemonFault) -> _Fault:
         return fault._replace(setting=setting, remedy=how_to_register(name))
     reason = _why_no_pod(evidence, name, fault.daemon)
     if reason is None:
-        remedy = "Check its DaemonSet and pods: kubectl get daemonsets,pods -A -o wide"
+        remedy = Remedy("Check its DaemonSet and pods", "kubectl get daemonsets,pods -A -o wide")
         return fault._replace(remedy=remedy)
     remedy = with_commands(reason.remedy, reason.commands)
     return fault._replace(setting=reason.cause, remedy=remedy)
@@ -145,7 +146,7 @@ def _how_to_restore(fault: _Fault, names: Sequence[str]) -> str:
         else:
             commands.append(str(suggest("heal", f"{name}/{fault.daemon}")))
     action = "Restore it on each node, as in" if len(names) > MAX_REPAIRED else "Restore it"
-    return f"{action}: {' && '.join(commands)}"
+    return Remedy(action, *commands)
 
 
 def _explained_pods(

@@ -24,7 +24,8 @@ from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED, reported
 from podwire.diagnosis.core.routing.deletions import removal_at, undo_of
 from podwire.diagnosis.core.views.objects import recreation
 from podwire.diagnosis.core.views.places import place_at
-from podwire.emulator.base.commands import log_of
+from podwire.emulator.base.commands import reading_log
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -83,8 +84,6 @@ _KINDS: Final = {
     **dict.fromkeys(("ip_default_ttl", "hop_limit"), FindingKind.TTL_EXPIRED),
     **dict.fromkeys(("icmp_echo_ignore_all", "echo_ignore_all"), FindingKind.PINGS_IGNORED),
 }
-# The start of a remedy that undoes nothing.
-RECREATE: Final = "Recreate the pod"
 # Unlike for a route, the kernel does not record whether a user has added these.
 _OF_UNKNOWN_AUTHOR: Final = ("foreign-address", "foreign-rule")
 
@@ -147,11 +146,11 @@ def table_route_clause(deviation: Mismatch) -> str:
 def remedy_with(commands: str, node: str, pod: Object | None, evidence: Evidence) -> str:
     """Return the remedy with these commands; without any, a pod needs a new network."""
     if commands:
-        return f"Repair it: {commands}"
+        return Remedy("Repair it", commands)
     if pod is None:
-        log = log_of(node, is_supervised=evidence.is_supervised)
-        return f"Check the daemon's settings and the node's log: {log}"
-    return f"{RECREATE}: {recreation(pod)}"
+        advice = "Check the daemon's settings and the node's log"
+        return reading_log(advice, node, is_supervised=evidence.is_supervised)
+    return Remedy("Recreate the pod", recreation(pod), purpose="new-pod")
 
 
 def describe(

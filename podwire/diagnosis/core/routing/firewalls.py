@@ -30,6 +30,7 @@ from podwire.diagnosis.core.model.obstacle import (
     sole,
 )
 from podwire.diagnosis.core.packets.journey import ROOT
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text import phrases
 from podwire.emulator.net.rule_text import parse_rule
 
@@ -218,7 +219,7 @@ def _remedy(names: Sequence[str], group: Sequence[Blocked], evidence: Evidence) 
     commands = [on_node(name, repairs) for name in names[:MAX_REPAIRED]]
     for entry in group:
         commands += repairs_for_next_pod(names[0], entry, evidence)
-    return f"{action}: {' && '.join(dict.fromkeys(commands))}"
+    return Remedy(action, *dict.fromkeys(commands))
 
 
 def repairs_for_next_pod(name: str, entry: Blocked, evidence: Evidence) -> list[str]:

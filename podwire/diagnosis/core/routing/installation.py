@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents import networks
 from podwire.agents.pod_network.installations import is_operator, running_of
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line, creation
+from podwire.diagnosis.core.journal.undoing import by_undoing, creation
 from podwire.diagnosis.core.model.finding import Subject
 from podwire.diagnosis.core.reasons import with_commands
 from podwire.diagnosis.core.routing.operator import INSTALLATION, rejections
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, name_of
 from podwire.emulator.kube.client.addon_kinds import OPERATOR_GROUP, OPERATOR_NAMESPACE
 from podwire.emulator.kube.client.meta import is_deleting
@@ -112,7 +113,7 @@ def _missing_installation(evidence: Evidence) -> Lack:
     clause = f"Calico's operator has no Installation named {_DEFAULT}"
     deletions = search(evidence).deletions().of_kinds("Installation")
     if undo := deletions.first(lambda each: each.key.name == _DEFAULT):
-        return Lack(clause, f"Create the deleted one again: {command_line(undo)}")
+        return Lack(clause, by_undoing(undo, "Create the deleted one again"))
     from podwire.agents.calico.operator.core.pools import entries_for
 
     # The operator deletes those of its pools that an Installation does not list.
@@ -123,7 +124,7 @@ def _missing_installation(evidence: Evidence) -> Lack:
         "metadata": {"name": _DEFAULT},
         "spec": {"calicoNetwork": {"ipPools": pools}} if pools else {},
     }
-    return Lack(clause, f"Create one, such as this: {creation(installation)}")
+    return Lack(clause, Remedy("Create one, such as this", creation(installation)))
 
 
 def _deleted_manifest(

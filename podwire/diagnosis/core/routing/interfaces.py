@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
-from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine, remedy_in
 from podwire.diagnosis.core.model.obstacle import (
     Breaks,
     Obstacle,
@@ -16,6 +16,7 @@ from podwire.diagnosis.core.model.obstacle import (
 )
 from podwire.diagnosis.core.routing.deviations import key_of, sentence
 from podwire.emulator.base.commands import advise, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import format_ip, ip_version, parse_address
 from podwire.emulator.net.topology import MANAGEMENT
 
@@ -135,11 +136,11 @@ def _checks_its_address(evidence: Evidence, name: str) -> bool:
 
 def _renumbered(lost: Obstacle, nic: _Nic, successor: str) -> Obstacle:
     """Restate a lost address for an interface that still works, with another one."""
-    old, remedy = nic.configured.addresses[0], lost.finding.remedy
+    old, remedy = nic.configured.addresses[0], remedy_in(lost.finding)
     if ip_version(old.ip) == 4:
         # Otherwise the newer address remains the source of the node's packets.
         route = f"ip route replace {old.subnet} dev {nic.configured.name} src {format_ip(old.ip)}"
-        remedy += f" && {on_node(nic.node, [route])}"
+        remedy = remedy.with_commands(*remedy.commands, on_node(nic.node, [route]))
     finding = about_machine(
         FindingKind.NIC_ADDRESS,
         Depth.LINK,
@@ -169,11 +170,11 @@ def _failure(
     if deviations:
         # The node's own repair also restores the routes.
         repair = on_node(nic.node, [reported(deviations[-1]["repair"])])
-        remedy = f"Restore it: {repair}"
+        remedy = Remedy("Restore it", repair)
     else:
         # A brief state, which the map of a large cluster reads, has no deviations.
         repair = on_node(nic.node, [default_repair])
-        remedy = f"Restore it, and then the routes that it had: {repair}"
+        remedy = Remedy("Restore it, and then the routes that it had", repair)
     for deviation in deviations:
         if deviation["reason"]:
             problem = sentence(nic.node, deviation)
@@ -211,7 +212,7 @@ def lost_carriers(evidence: Evidence, roots: Sequence[Obstacle]) -> list[Obstacl
         else:
             problem = f"{nic.label} has no carrier"
             remedy = advise(
-                f"Check that the other end of the link runs and is up: {suggest('status')}",
+                Remedy("Check that the other end of the link runs and is up", suggest("status")),
                 in_browser="Check on the map that the other end of the link runs and is up",
             )
             unexplained.append(nic.obstacle(FindingKind.NO_CARRIER, problem, remedy))

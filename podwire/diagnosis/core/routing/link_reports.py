@@ -23,6 +23,7 @@ from podwire.diagnosis.core.routing.deviations import key_of
 from podwire.diagnosis.core.routing.links import in_link_order, link_between, summary
 from podwire.diagnosis.core.routing.relevance import matters
 from podwire.diagnosis.core.views.places import NetworkNamespace
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.node_state import LINK_PROBLEMS
 
 if TYPE_CHECKING:
@@ -164,16 +165,16 @@ def _finding(reports: Sequence[_Report], evidence: Evidence) -> Finding:
         # The subject is the relay, and not the node that reports it.
         node, peer = min((report.peer, report.node) for report in reports)
         consequence = "detours avoid it if they can"
-        remedy = f"Check the relay's firewall and routes: {on_node(node, [_SHOW_SETTINGS])}"
+        remedy = Remedy("Check the relay's firewall and routes", on_node(node, [_SHOW_SETTINGS]))
     else:
         # The subject stays the same when the other end reports the link too.
         node, peer = links[0]
         consequence = _consequence(reports[0].problem, links, evidence)
         condition = "has passed its hold-down (flapHoldDown)" if is_flapping else "is probed again"
-        remedy = (
+        remedy = Remedy(
             f"If the link was just repaired, wait until it {condition}; otherwise check the "
-            "firewalls and routes of both ends: "
-            f"{on_node(node, [_SHOW_SETTINGS])} && {on_node(peer, [_SHOW_SETTINGS])}"
+            "firewalls and routes of both ends",
+            *(on_node(end, [_SHOW_SETTINGS]) for end in (node, peer)),
         )
 
     finding = about_machine(

@@ -31,6 +31,7 @@ from podwire.diagnosis.core.model.obstacle import (
 )
 from podwire.diagnosis.core.routing import detours
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text import phrases
 from podwire.emulator.net.faults import MACHINE, Impairment, LinkFault, impairments, machine_links
 from podwire.emulator.net.faults import machine as endpoint
@@ -248,7 +249,9 @@ class _LinkGroup:
             first_end,
             problem=f"{summary(links, self._one_way)} {self._plural_effect}",
             so=consequence,
-            remedy=f"Restore the links; this command ends all injected faults: {suggest('heal')}",
+            remedy=Remedy(
+                "Restore the links; this command ends all injected faults", suggest("heal")
+            ),
         )
         return self._with_examples(finding, links)
 
@@ -295,7 +298,7 @@ def _how_to_heal(evidence: Evidence, near: frozenset[str], far: frozenset[str]) 
     for side in (fault.near, fault.far):
         if side:
             arguments.append(",".join(target.name for target in side))
-    return f"Restore the link: {suggest('heal', *arguments)}"
+    return Remedy("Restore the link", suggest("heal", *arguments))
 
 
 def _one_way_cuts(evidence: Evidence) -> set[Direction]:

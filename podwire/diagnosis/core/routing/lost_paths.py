@@ -28,6 +28,7 @@ from podwire.diagnosis.core.packets.journey import ROOT
 from podwire.diagnosis.core.routing.added_addresses import device_with, reaches
 from podwire.diagnosis.core.routing.deletions import undo_of
 from podwire.diagnosis.core.views.places import NetworkNamespace
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.addr import Prefix, parse_address
 
 if TYPE_CHECKING:
@@ -121,10 +122,12 @@ class LostPaths:
                 f"nodes, although {listed(pair)} reach each other"
             )
             commands = [f"ip -d addr show dev {label}", "ip route show table all"]
-            remedy = f"Compare the device and the routes with theirs: {on_node(name, commands)}"
+            remedy = Remedy(
+                "Compare the device and the routes with theirs", on_node(name, commands)
+            )
         else:
             kind, problem = FindingKind.DEVICE_DOWN, f"{name}'s device {label} is down"
-            remedy = f"Repair it: {on_node(name, [f'ip link set dev {label} up'])}"
+            remedy = Remedy("Repair it", on_node(name, [f"ip link set dev {label} up"]))
         return about_machine(kind, Depth.CONFIGURATION, name, problem, remedy, so=_CONSEQUENCE)
 
 
@@ -232,7 +235,7 @@ def _describe(made: Made, evidence: Evidence) -> Finding:
         kind, problem = FindingKind.STRAY_ROUTE, f"{name} has the stray route '{effect['after']}'"
     else:
         kind, problem = FindingKind.ROUTE_MISSING, f"{name} lacks the route to {effect['subject']}"
-    remedy = f"Undo that change: {undo_line(name, made.change)}"
+    remedy = Remedy("Undo that change", undo_line(name, made.change), purpose="undo")
     problem += f" since {shown_command(made.change)}"
     finding = about_machine(kind, Depth.CONFIGURATION, name, problem, remedy, so=_CONSEQUENCE)
     if effect["before"]:

@@ -23,6 +23,7 @@ from podwire.diagnosis.core.model.obstacle import (
 )
 from podwire.diagnosis.core.views.places import is_router
 from podwire.emulator.base.commands import Command, log_of, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.host.control.supervisor_messages import (
     AFTER_DEMO,
@@ -108,7 +109,7 @@ def _silent_machine(evidence: Evidence, name: str, reason: str) -> Obstacle:
         predicate = outage["problem"]
         remedy = _how_to_end(outage, evidence, name)
     elif predicate and name in evidence.healable:
-        remedy = f"Restore it: {suggest('heal', name)}"
+        remedy = Remedy("Restore it", suggest("heal", name))
     elif name == API_SERVER and (outage := evidence.program_outages.get("kube-apiserver")):
         predicate, remedy = outage["problem"], remedy_of(outage)
     else:
@@ -131,7 +132,7 @@ def _how_to_restart(evidence: Evidence, name: str) -> str:
     """Return the remedy for a process that no injected fault has stopped."""
     log = log_of(name, is_supervised=evidence.is_supervised)
     if evidence.is_supervised:
-        return f"Start or resume its process; its log may say why: {log}"
+        return Remedy("Start or resume its process; its log may say why", log)
     return f"Start or resume its process, or wait if it is starting or busy; for its log, {log}"
 
 
@@ -139,22 +140,21 @@ def _how_to_end(outage: Outage, evidence: Evidence, name: str) -> str:
     """Return the remedy for an outage; its command comes last, where scripts expect it."""
     if outage["advice"] == AFTER_DEMO:
         return remedy_of(outage)
-    alternatives = []
+    alternatives, exception = [], ""
     if "recreate" in outage:
         advice = "if it no longer exists, set the PODWIRE_ variables of the first 'up', and run"
-        alternatives.append(f"{advice}: {outage['recreate']}")
+        alternatives.append(Remedy(advice, outage["recreate"]))
     node = outage.get("node_name", name)
     if has_exited(outage) and evidence.get("Node", node) is not None:
         if outage.get("is_replica"):
             return replica_remedy(outage, node)
         delete = Command("kubectl delete node", (node,))
-        alternatives.append(f"if you removed the node on purpose: {delete}")
+        alternatives.append(Remedy("if you removed the node on purpose", delete))
     elif has_exited(outage) and evidence.api_error and name not in _SERVER_LABELS:
         # Only the API server knows whether its Node object was deleted.
-        alternatives.append("unless you removed the node on purpose")
-    if not alternatives:
-        return remedy_of(outage)
-    return remedy_of({**outage, "advice": f"{outage['advice']} ({'; '.join(alternatives)})"})
+        exception = "you removed the node on purpose"
+    advice, command = outage["advice"], outage["command"]
+    return Remedy(advice, command, alternatives=alternatives, exception=exception)
 
 
 def _slow_machine(name: str, pause_s: float) -> Obstacle:
@@ -164,7 +164,7 @@ def _slow_machine(name: str, pause_s: float) -> Obstacle:
         Depth.MACHINE,
         name,
         problem=f"{label} is slow: it pauses for {pause_s:g} s at a time, which delays its replies",
-        remedy=f"Restore it: {suggest('heal', name)}",
+        remedy=Remedy("Restore it", suggest("heal", name)),
     )
     return Obstacle(finding, Breaks.NOTHING, nodes=frozenset([name]))
 
@@ -193,7 +193,7 @@ def _lost_host(host: str, silence: str, names: Sequence[str]) -> Obstacle:
         unreachable.append("the API server")
         remedy += "."
     else:
-        remedy += f", or remove it: {suggest('machines remove', host)}"
+        remedy = Remedy(f"{remedy}, or remove it", suggest("machines remove", host))
     nodes = [name for name in names if name not in _SERVER_LABELS]
     if nodes:
         unreachable.append(f"the pods of {listed(nodes)}")

@@ -25,6 +25,7 @@ from podwire.diagnosis.core.model.obstacle import (
     sides,
 )
 from podwire.diagnosis.core.routing.links import cut_peers
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Container, Iterator, Mapping, Sequence
@@ -74,7 +75,7 @@ def splits(evidence: Evidence, roots: Sequence[Obstacle]) -> Iterator[Obstacle]:
         node,
         problem=f"The {daemon} cluster is split{_describe_parts(parts)}: {example}",
         so="routes between their pods are missing",
-        remedy=f"{action}: {' && '.join(commands)}",
+        remedy=Remedy(action, *commands),
     )
     # An obstacle lies between two sets of nodes, so the pairs are grouped into such sets.
     for near, far in sides(gaps):

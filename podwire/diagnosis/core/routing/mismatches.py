@@ -15,6 +15,7 @@ from podwire.diagnosis.core.model.finding import (
     Depth,
     FindingKind,
     about_machine,
+    remedy_in,
     removing,
 )
 from podwire.diagnosis.core.model.obstacle import (
@@ -28,7 +29,6 @@ from podwire.diagnosis.core.model.obstacle import (
 )
 from podwire.diagnosis.core.routing.deletions import removal_at
 from podwire.diagnosis.core.routing.deviations import (
-    RECREATE,
     key_of,
     remedy_with,
     sentence,
@@ -37,6 +37,7 @@ from podwire.diagnosis.core.routing.relevance import matters
 from podwire.diagnosis.core.views.host_ports import host_ports
 from podwire.diagnosis.core.views.objects import label, recreation
 from podwire.diagnosis.core.views.places import NetworkNamespace, is_router
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.wants import (
     BRIDGE_FILTERING_OF,
     EGRESS,
@@ -102,8 +103,9 @@ def _needs_restart(root: Obstacle, mismatch: Mismatch) -> bool:
 
 
 def _add_command(root: Obstacle, command: str) -> None:
-    if command not in root.finding.remedy:
-        root.finding = replace(root.finding, remedy=f"{root.finding.remedy} && {command}")
+    remedy = remedy_in(root.finding)
+    if not remedy.runs(command):
+        root.finding = replace(root.finding, remedy=remedy.with_commands(*remedy.commands, command))
 
 
 def _cause_of(mismatch: Mismatch, name: str, roots: Iterable[Obstacle]) -> Obstacle | None:
@@ -207,12 +209,14 @@ def _lost_traffic(group: Sequence[Mismatch], pod: Object, evidence: Evidence) ->
 
 def _renewal(preparation: str, pod: Object) -> str:
     """Return the remedy for rules that are written only when a pod starts."""
-    advice = "Correct that, and recreate the pod" if preparation else RECREATE
+    advice = "Correct that, and recreate the pod" if preparation else "Recreate the pod"
     advice += ", which loses the files outside its persistent volumes"
     owners = pod["metadata"].get("ownerReferences") or ()
     if any(owner["kind"] != "DaemonSet" for owner in owners):
         advice += "; its successor may run on another node"
-    return f"{advice}: {' && '.join(filter(None, (preparation, recreation(pod))))}"
+    return Remedy(
+        advice, preparation, recreation(pod), purpose="repair" if preparation else "new-pod"
+    )
 
 
 def _address_behind(mismatch: Mismatch, root: NamespaceState) -> Mismatch | None:

@@ -46,7 +46,7 @@ def missing_network(evidence: Evidence) -> Iterator[Obstacle]:
         problem = "No pod network is installed"
         action = f"Apply the manifest of {evidence.network}{other_manifests(pod)}"
     cause = f"{problem}, so the nodes are NotReady and only pods with hostNetwork can start."
-    remedy = with_commands(action, [["kubectl", "apply", "-f", pod["manifest"]]])
+    remedy: str = with_commands(action, [["kubectl", "apply", "-f", pod["manifest"]]])
     if lack := lack_of(evidence, pod):
         cause, remedy = f"{cause} {capitalized(lack.clause)}.", lack.remedy
     running = running_of(evidence.network, [pod])

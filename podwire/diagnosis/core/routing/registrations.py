@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -42,5 +43,5 @@ def is_unregistered(evidence: Evidence, name: str) -> bool:
 def how_to_register(name: str) -> str:
     """Return the remedy for a node without a Node object."""
     # Restarting only the kubelet would not restore what the pod network has deleted.
-    restart = f"{suggest('crash', name)} && {suggest('heal', name)}"
-    return f"Restart the node, so that it registers again: {restart}"
+    restart = suggest("crash", name), suggest("heal", name)
+    return Remedy("Restart the node, so that it registers again", *restart)

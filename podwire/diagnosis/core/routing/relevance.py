@@ -20,9 +20,8 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.attempt import Flow
-from podwire.diagnosis.core.model.finding import Depth
+from podwire.diagnosis.core.model.finding import Depth, remedy_in
 from podwire.diagnosis.core.routing.deviations import (
-    RECREATE,
     deviations_at,
     is_lost,
     key_of,
@@ -101,7 +100,7 @@ def is_harmless_difference(finding: Finding) -> bool:
 
 def worded_as_note(finding: Finding) -> Finding:
     """Reword a check's note about a kernel, so that it does not advise undoing the difference."""
-    if not is_harmless_difference(finding) or finding.remedy.startswith(RECREATE):
+    if not is_harmless_difference(finding) or remedy_in(finding).purpose == "new-pod":
         return finding
     cause = finding.cause.removesuffix(".").removesuffix(f", so {finding.consequence}")
     cause += ", but no connection is known to fail because of that."

@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.evidence import has_lost_sandbox
 from podwire.diagnosis.core.model.finding import (
     Depth,
@@ -27,6 +27,7 @@ from podwire.diagnosis.core.routing import cni_files, subnets
 from podwire.diagnosis.core.routing.settings import finding_for, remedy_for
 from podwire.diagnosis.core.views.objects import events_of, last_warning, machine_of
 from podwire.emulator.base.commands import Command, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import (
     condition_of,
     dig,
@@ -54,8 +55,8 @@ def unconnected_pods(evidence: Evidence) -> Iterator[Obstacle]:
     for node, state in evidence.nodes.items():
         if state["cni_error"]:
             problem = f"{node} cannot read its CNI configuration ({state['cni_error']})"
-            remedy = (
-                f"Correct that file, or remove it if you added it, in: {suggest('shell', node)}"
+            remedy: str = Remedy(
+                "Correct that file, or remove it if you added it, in", suggest("shell", node)
             )
             yield _not_ready(node, problem, remedy, evidence)
         elif state["missing_cni_file"]:
@@ -182,16 +183,16 @@ def _no_free_address(node: str, pods: Sequence[Object], evidence: Evidence) -> F
 def _plugin_failure(node: str, pods: Sequence[Object], evidence: Evidence) -> Finding:
     example = pods[0]
     describe = Command("kubectl describe pod", ("-n", namespace_of(example), name_of(example)))
-    cause, remedy = f"{node}'s network plugin fails", f"Read the plugin's error: {describe}"
+    cause, remedy = f"{node}'s network plugin fails", Remedy("Read the plugin's error", describe)
     if (starter := _started_since_failures(node, pods, evidence)) is not None:
         cause = f"{node}'s network plugin failed before {name_of(starter)} was ready"
-        remedy = f"Wait for the kubelet's next attempt, then check the pod: {describe}"
+        remedy = Remedy("Wait for the kubelet's next attempt, then check the pod", describe)
     finding = _finding(FindingKind.NO_POD_NETWORK, node, cause, remedy, pods)
     # The runtime puts its own text, which ends with "failed (add): ", before the plugin's.
     error = _sandbox_error(example, evidence).rpartition("(add): ")[2]
     if undo := _deleted_pool(error, evidence):
         cause = f"{undo.clause}, but pods on {node} still request their addresses from it."
-        remedy = f"Undo that change: {command_line(undo)}"
+        remedy = by_undoing(undo, "Undo that change")
         return _finding(FindingKind.NO_POD_NETWORK, node, cause, remedy, pods)
     return causing(replace(finding, depth=Depth.WORKLOAD), f"{finding.consequence}: {error}")
 

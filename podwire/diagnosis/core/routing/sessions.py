@@ -28,6 +28,7 @@ from podwire.diagnosis.core.model.obstacle import (
     sole,
 )
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.wants import DISABLED
 
 if TYPE_CHECKING:
@@ -200,7 +201,7 @@ def _failed_agents(sessions: _Sessions) -> Iterator[Obstacle]:
             Depth.SESSION,
             node,
             problem=f"The external {label} does not respond: {listed(observers)} {verb} it as down",
-            remedy=f"Start the agent again, or remove it from the cluster: {leave}",
+            remedy=Remedy("Start the agent again, or remove it from the cluster", leave),
         )
         yield Obstacle(finding, Breaks.NOTHING, frozenset(observers), peers=frozenset([label]))
 
@@ -246,11 +247,13 @@ def _remedy(sessions: _Sessions, reporter: str, example: Session, evidence: Evid
     if disabled_on:
         birdc = "birdc6" if ":" in example["address"] else "birdc"
         commands = [on_node(name, [f"{birdc} enable all"]) for name in sorted(disabled_on)]
-        return f"Enable the sessions: {' && '.join(commands)}"
+        return Remedy("Enable the sessions", *commands)
     log = on_node(reporter, [f"journalctl -u {example['daemon']}"])
     if example["protocol"] == "etcd" and not evidence.is_supervised:
-        return f"Start or resume etcd; if it works, check --etcd-endpoints and read the log: {log}"
-    return f"Compare the settings of both ends, and read the log: {log}"
+        return Remedy(
+            "Start or resume etcd; if it works, check --etcd-endpoints and read the log", log
+        )
+    return Remedy("Compare the settings of both ends, and read the log", log)
 
 
 def _down_sentence(protocol: str, near: frozenset[str], far: frozenset[str]) -> str:

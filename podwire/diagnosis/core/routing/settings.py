@@ -15,6 +15,7 @@ from podwire.diagnosis.core.model.finding import (
     FindingKind,
     Subject,
     about_machine,
+    remedy_in,
 )
 from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
 from podwire.diagnosis.core.reasons import with_commands
@@ -69,8 +70,8 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
                     finding = replace(finding, cause=f"{finding.cause} {rival}")
                 elif not is_choice and (lost := renumbering(evidence, name, address)):
                     # A restart would adopt the new address, but leave the Node with the old one.
-                    commands = lost.finding.remedy.partition(": ")[2]
-                    remedy = f"Restore the address that the cluster file gives it: {commands}"
+                    advice = "Restore the address that the cluster file gives it"
+                    remedy = remedy_in(lost.finding).with_advice(advice)
                     finding, deviations = replace(finding, remedy=remedy), lost.deviations
                 # The sessions of a node with its routers depend on the address too.
                 peers += [each.name for each in evidence.topology.of_kind("router")]

@@ -19,6 +19,7 @@ from podwire.diagnosis.core.model.obstacle import (
     listed,
 )
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import counted
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.net.addr import Prefix, parse_address
@@ -224,4 +225,4 @@ def _with_deletion(action: str, pods: Sequence[Object], cordoned: Sequence[str] 
     for namespace, names in by_namespace.items():
         option = () if namespace == "default" else ("-n", namespace)
         commands.append(Command("kubectl delete", (*option, *names)))
-    return f"{action}: {' && '.join(map(str, commands))}"
+    return Remedy(action, *commands)

@@ -23,6 +23,7 @@ from podwire.diagnosis.core.servers import handling
 from podwire.diagnosis.core.servers.responses import is_success
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.views.objects import kubectl, label, show, subject
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.counterfactuals import variants
 from podwire.emulator.kube.gateway.attachment import names_host
@@ -179,7 +180,7 @@ def _by_setting(same: Alternative, evidence: Evidence) -> Iterator[Alternative]:
     if rule is None or not same.stage.is_proxy:
         return
     # A rewrite may confine clients to a part of the server, so only its author can correct it.
-    remedy = f"Correct or remove that setting; see: {show(rule.obj, rule.kind.lower())}"
+    remedy = Remedy("Correct or remove that setting; see", show(rule.obj, rule.kind.lower()))
     for setting, changed in _without_each_setting(rule):
         otherwise = same.stage.decide(_replaced(rule, changed, evidence))
         yield same._replace(otherwise=otherwise, setting=f"{rule} has {setting}", remedy=remedy)
@@ -212,7 +213,7 @@ def _by_host_name(same: Alternative, evidence: Evidence) -> Iterator[Alternative
         if rule.kind == "Ingress" and len(list(routes_of(rule.obj))) == 1:
             option = f"{PREFIX}upstream-vhost={name}"
             command = kubectl("annotate", rule.obj, "ingress", "--overwrite", option)
-            remedy = f"Send the server its own name: {command}"
+            remedy = Remedy("Send the server its own name", command)
         renamed = upstream._replace(url=upstream.url._replace(host=name))
         yield same._replace(
             otherwise=same.today._replace(upstreams=(renamed,)),

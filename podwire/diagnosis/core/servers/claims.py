@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import (
+    by_undoing,
     changed_subject,
-    command_line,
 )
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.services.addresses import node_at, services_at, with_node_port
@@ -33,6 +33,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.diagnosis.core.views.pod_sources import workload_of
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.kube.apimachinery.hostports import host_ports
 from podwire.emulator.kube.apimachinery.objects import dig, items
@@ -178,16 +179,16 @@ def _remedy(intruder: _Claim, socket: Socket, evidence: Evidence) -> str:
     assert intruder.owner is not None
     undo = _undo_of(intruder, socket, evidence)
     if undo and undo.result is not None:
-        return f"Undo the change that added it: {command_line(undo)}"
+        return by_undoing(undo, "Undo the change that added it")
     kind, name, namespace = intruder.owner
     obj = evidence.get(*intruder.owner) or {"metadata": {"name": name, "namespace": namespace}}
     if pointer := _pointer(obj, intruder.field, socket):
         operation = f'[{{"op":"remove","path":"{pointer}"}}]'
         command = kubectl("patch", obj, kind.lower(), "--type=json", "-p", operation)
-        return f"Remove that setting: {command}"
+        return Remedy("Remove that setting", command)
     if undo:
-        return f"Delete {kind} {name}, and create it with another port: {command_line(undo)}"
-    return f"Use another port; see: {show(obj, kind.lower())}"
+        return by_undoing(undo, f"Delete {kind} {name}, and create it with another port")
+    return Remedy("Use another port; see", show(obj, kind.lower()))
 
 
 def _pointer(obj: Object, field: str, socket: Socket) -> str:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line, kind_in
+from podwire.diagnosis.core.journal.undoing import by_undoing, kind_in
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.gateway.attachment import covers, names_host
@@ -34,7 +34,7 @@ def why_host_is_gone(attempt: Attempt, evidence: Evidence) -> Finding | None:
     key = undo.key
     cause = f"No Ingress, route or Gateway has the host {host} any longer, because {undo.clause}."
     action = "undo that change" if undo.current else f"create {key.kind} {key.name} again"
-    remedy = f"If clients still use that host, {action}: {command_line(undo)}"
+    remedy = by_undoing(undo, f"If clients still use that host, {action}")
     about = Subject(kind_in(evidence, key) or key.kind, key.name, key.namespace)
     return Finding(FindingKind.INGRESS_HOST, Depth.SERVICE, cause, remedy, about)
 

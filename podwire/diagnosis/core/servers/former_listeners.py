@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind
 from podwire.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.diagnosis.core.views.objects import label, listed, subject
@@ -86,7 +86,7 @@ def _finding(undo: Undo, gateway: Object, port: int, evidence: Evidence) -> Find
         f"Gateway {label(gateway)} has no listener on port {port}{lack}; "
         f"this follows a change: {undo.clause}."
     )
-    remedy = f"If clients still use port {port}, undo that change: {command_line(undo)}"
+    remedy: str = by_undoing(undo, f"If clients still use port {port}, undo that change")
     if route := _route_on({*ports} - {*_ports(undo.result)}, gateway, evidence):
         remedy = f"Add a listener on port {port}; an undo would detach HTTPRoute {label(route)}."
     about = subject(_GATEWAY, gateway)

@@ -8,6 +8,7 @@ from urllib.parse import quote, urljoin, urlsplit
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.packets.journey import with_port
 from podwire.diagnosis.core.views.objects import show
+from podwire.emulator.base.remedy import Remedy
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -62,6 +63,6 @@ def loop_finding(urls: Sequence[Destination], rule: Rule | None) -> Finding:
         about = Subject("Address", urls[0].host)
     else:
         cause = f"The rule of {rule} for {rule.scope} redirects requests in a loop: {chain}"
-        remedy = f"Correct its redirect; see: {show(rule.obj, rule.kind.lower())}"
+        remedy = Remedy("Correct its redirect; see", show(rule.obj, rule.kind.lower()))
         about = rule.subject
     return Finding(FindingKind.REDIRECT_LOOP, Depth.SERVICE, cause, remedy, about)

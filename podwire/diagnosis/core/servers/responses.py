@@ -34,6 +34,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.diagnosis.core.views.pod_sources import workload_of
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.oci.core.references import AUTO_STAND_IN
 from podwire.emulator.kube.apimachinery.objects import items, name_of
 from podwire.emulator.kube.client.meta import created_at
@@ -113,7 +114,7 @@ def why_status_differs(
         return about_service(FindingKind.WRONG_ENDPOINT, service, cause, membership.remedy)
     # Nothing distinguishes this replica, so another layer may know why it fails.
     pod = evidence.pods_by_address.get(ip)
-    remedy = f"Read its log: {kubectl('logs', pod)}" if pod else "Read the server's log"
+    remedy = Remedy("Read its log", kubectl("logs", pod)) if pod else "Read the server's log"
     about = subject("Pod", pod) if pod else subject("Service", service)
     return Finding(FindingKind.SYMPTOM, Depth.UNKNOWN, cause, remedy, about)
 
@@ -143,7 +144,7 @@ def why_backend_differs(attempt: Attempt, evidence: Evidence) -> Finding | None:
         f"responds with HTTP {responses[0].http_status}, unlike Service {listed(right)}."
     )
     route = show(decision.route, ROUTE.lower())
-    remedy = f"Repair that backend, or remove it from the rule; see: {route}"
+    remedy = Remedy("Repair that backend, or remove it from the rule; see", route)
     about = subject(ROUTE, decision.route)
     return Finding(FindingKind.MISROUTED, Depth.SERVICE, cause, remedy, about)
 
@@ -222,6 +223,6 @@ def _stranger(service: Object, members: dict[str, Object], evidence: Evidence) -
             return finding
         # Nothing shows which of the applications is meant, so no command can exclude the other.
         describe = kubectl("describe", service, "service")
-        remedy = f"If that is not intended, make the Service select only one; see: {describe}"
+        remedy = Remedy("If that is not intended, make the Service select only one; see", describe)
         note = note or replace(finding, remedy=remedy, is_note=True)
     return note

@@ -17,6 +17,7 @@ from podwire.diagnosis.core.packets.step_texts import rule_text
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.views.objects import endpoints_of, label
 from podwire.diagnosis.core.views.places import place_at
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
@@ -66,7 +67,7 @@ def _why_diverted(connect: Exchange, evidence: Evidence) -> Finding | None:
             f"by {rule_text(rule)}"
         )
         if rule["owner"] == RuleOwner.USER:
-            remedy = f"Correct or remove the rule: {removal(place, rule)}"
+            remedy = Remedy("Correct or remove the rule", removal(place, rule))
             return place.finding(FindingKind.FOREIGN_NAT, Depth.FIREWALL, effect, remedy)
         # A working kube-proxy only lags: the endpoint may have left since the probe.
         for obstacle in obstacles(evidence):

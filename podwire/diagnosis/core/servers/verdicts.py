@@ -26,7 +26,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import MAX_TRIALS, after
-from podwire.diagnosis.core.journal.undoing import command_line, kind_in
+from podwire.diagnosis.core.journal.undoing import by_undoing, kind_in
 from podwire.diagnosis.core.model.finding import (
     Depth,
     Finding,
@@ -42,6 +42,7 @@ from podwire.diagnosis.core.services.membership import TOGETHER_S
 from podwire.diagnosis.core.views.objects import kubectl, listed, punctuated, show
 from podwire.diagnosis.core.views.pod_sources import workload_of
 from podwire.diagnosis.core.views.selectors import pod_labels
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
@@ -215,7 +216,9 @@ def conflict(alternative: Alternative, *, is_winner_wrong: bool) -> Finding:
         f"precedence, so requests go to {_destination(alternative.today)} instead of "
         f"{_destination(alternative.otherwise)}"
     )
-    remedy = f"Remove the rule from one of them; see: {show(winner.obj, winner.kind.lower())}"
+    remedy: str = Remedy(
+        "Remove the rule from one of them; see", show(winner.obj, winner.kind.lower())
+    )
     undo = alternative.undo
     # A change that is older than the hidden rule has taken nothing from it.
     if undo is not None and undo.change["time"] > created_at(hidden.obj) + TOGETHER_S:
@@ -231,7 +234,9 @@ def _remove_rule(rule: Rule) -> str:
         return ""
     routes = list(routes_of(rule.obj))
     if len(routes) == 1:
-        return f"Delete {rule}, which has no other rule: {kubectl('delete', rule.obj, 'ingress')}"
+        return Remedy(
+            f"Delete {rule}, which has no other rule", kubectl("delete", rule.obj, "ingress")
+        )
     route = next(route for route in routes if (route.host, route.match) == rule[2:])
     if route.field[1] != "rules":
         return ""
@@ -240,7 +245,7 @@ def _remove_rule(rule: Rule) -> str:
     field = route.field[:3] if is_only_path else route.field[:-1]
     operation = f'[{{"op":"remove","path":"/{"/".join(map(str, field))}"}}]'
     command = kubectl("patch", rule.obj, "ingress", "--type=json", "-p", operation)
-    return f"Remove that path from {rule}: {command}"
+    return Remedy(f"Remove that path from {rule}", command)
 
 
 def _was_recreated(rule: Rule, evidence: Evidence) -> bool:
@@ -374,7 +379,7 @@ def _about_new_target(alternative: Alternative, url: Destination, evidence: Evid
         f"{_applications(alternative.otherwise, evidence)}, and get other content, because "
         f"{undo.clause}."
     )
-    remedy = f"If that was not intended, undo that change: {command_line(undo)}"
+    remedy = by_undoing(undo, "If that was not intended, undo that change")
     return Finding(FindingKind.MISROUTED, Depth.SERVICE, cause, remedy, today.rule.subject)
 
 
@@ -396,7 +401,7 @@ def undo_remedy(undo: Undo, *, is_named: bool = True) -> str:
         advice = "Undo that change"
     else:
         advice = f"Undo the change of {listed(part.field for part in undo.differences)} in {name}"
-    return f"{advice}: {command_line(undo)}"
+    return by_undoing(undo, advice)
 
 
 def _fate(today: Handling, otherwise: Handling) -> str:

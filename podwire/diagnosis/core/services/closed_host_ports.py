@@ -21,6 +21,7 @@ from podwire.diagnosis.core.views.objects import (
     recreation,
     subject,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.net.addr import join_host_port
 
@@ -61,7 +62,9 @@ def why_refused(port: HostPort, exchange: Exchange, evidence: Evidence) -> Findi
         return problem
     if not has_arrived and port.is_forwarded:
         cause = f"{port.node} does not forward the host port {port.port} to pod {name}"
-        return _about(port, cause, f"Check its CNI plugins, and recreate it: {recreation(pod)}")
+        return _about(
+            port, cause, Remedy("Check its CNI plugins, and recreate it", recreation(pod))
+        )
 
     closed = why_closed(ip, number, exchange.protocol, evidence)
     if closed.kind != FindingKind.NO_LISTENER:
@@ -77,7 +80,7 @@ def why_refused(port: HostPort, exchange: Exchange, evidence: Evidence) -> Findi
             f"Pod {name} declares port {number}/{port.protocol.upper()} with hostNetwork, which "
             f"maps no ports, but {listens_on(ip, number, evidence)}"
         )
-        remedy = f"Use the port on which its server listens; see: {kubectl('logs', pod)}"
+        remedy = Remedy("Use the port on which its server listens; see", kubectl("logs", pod))
     return replace(_about(port, cause, remedy), kind=closed.kind, node=closed.node)
 
 

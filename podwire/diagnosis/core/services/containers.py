@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.diagnosis.core.model.finding import FindingKind
 from podwire.diagnosis.core.views.objects import kubectl, last_warning
 from podwire.emulator.base.commands import advise, suggest_restart
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import dig, items
 
@@ -18,10 +19,10 @@ if TYPE_CHECKING:
 LOAD_IMAGE: Final = (
     "Load the image with 'podwire images load', set 'images: {source: local}' in the cluster file"
 )
-_SUPPLY_IMAGE: Final = (
-    "Run stand-ins with '{restart}', or real images with "
-    "'--images source=registry' ('podwire images load' adds your own); "
-    "if a name is wrong, see the built-in ones: podwire images"
+_CORRECT_OR_SUPPLY_IMAGE: Final = (
+    "Check the image's name against the built-in ones. For another image, run stand-ins with "
+    "'{restart}', or real images with '--images source=registry' ('podwire images load' adds "
+    "your own)"
 )
 # Reasons of a waiting container: its image is unavailable, or the kubelet is about to start it.
 _PULL_ERRORS: Final = ("ErrImagePull", "ImagePullBackOff", "ErrImageNeverPull", "InvalidImageName")
@@ -44,8 +45,6 @@ _CREATE_ERRORS: Final = {
 }
 # A container that runs again after fewer restarts is not in a crash loop.
 _CRASH_LOOP_RESTARTS: Final = 2
-# Ends the remedy for a probe whose failure has no known reason.
-_OR_SERVER: Final = ", or the server"
 
 
 class PodProblem(NamedTuple):
@@ -83,9 +82,9 @@ class _Container(NamedTuple):
         """Whether its process runs now."""
         return dig(self.status, "state", "running") is not None
 
-    def read_log(self) -> str:
+    def read_log(self) -> Remedy:
         """Return the remedy that shows the container's log."""
-        return f"Read its log: {kubectl('logs', self.pod, '', '-c', self.name)}"
+        return Remedy("Read its log", kubectl("logs", self.pod, "", "-c", self.name))
 
 
 def container_statuses(pod: Object) -> list[Object]:
@@ -145,22 +144,23 @@ def _not_created(container: _Container) -> PodProblem | None:
         return None
     describe = kubectl("describe", container.pod, "pod")
     if reason in _PULL_ERRORS:
-        remedy = f"Correct the image's name; see: {describe}"
+        remedy: str = Remedy("Correct the image's name; see", describe)
         if reason != "InvalidImageName":
-            remedy = _SUPPLY_IMAGE.format(restart=suggest_restart("--images", "unknown=stand-in"))
+            restart = suggest_restart("--images", "unknown=stand-in")
+            remedy = Remedy(_CORRECT_OR_SUPPLY_IMAGE.format(restart=restart), "podwire images")
         return PodProblem(
             FindingKind.POD_IMAGE,
             f"cannot pull the image {container.spec.get('image')} ({reason})",
             advise(
                 remedy,
-                in_browser=f"Use a built-in image; the pod's events list them: {describe}",
+                in_browser=Remedy("Use a built-in image; the pod's events list them", describe),
             ),
         )
     cause, remedy = _explain_waiting(reason, waiting.get("message", reason))
     return PodProblem(
         FindingKind.POD_CONFIGURATION,
         f"cannot start {container.phrase}: {cause}",
-        f"{remedy}; see: {describe}",
+        Remedy(f"{remedy}; see", describe),
     )
 
 
@@ -196,7 +196,7 @@ def _crash(container: _Container) -> PodProblem | None:
     detail = quoted(message.rpartition("error during container init: ")[2])
     predicate = f"keeps crashing: {container.phrase} ends with exit code {exit_code} ({detail})"
     if exit_code:
-        remedy = container.read_log()
+        remedy: str = container.read_log()
     else:
         remedy = "Give the container a command that keeps running"
     return PodProblem(FindingKind.POD_CRASH, predicate, remedy)
@@ -263,7 +263,8 @@ def _probe_failure(container: _Container, evidence: Evidence) -> PodProblem | No
     if probe is None:
         return None
     state = "keeps being restarted" if probe.restarts_container else "is not ready"
-    remedy = f"Correct the {probe.kind}Probe of container {container.name}{_OR_SERVER}"
+    advice = f"Correct the {probe.kind}Probe of container {container.name}, or the server"
+    remedy = Remedy(advice, purpose="guess")
     return PodProblem(FindingKind.POD_PROBE, f"{state}: {probe.describe_failure()}", remedy, probe)
 
 
@@ -325,8 +326,3 @@ def _failed_probe(container: _Container, evidence: Evidence) -> FailedProbe | No
             output = message.partition(":")[2]
     restarts_container = was_killed and kind != "readiness"
     return FailedProbe(container, kind, probe, output, restarts_container)
-
-
-def is_guess_about_probe(remedy: str) -> bool:
-    """Return whether a remedy blames a probe only because no reason for its failure is known."""
-    return remedy.removesuffix(".").endswith(_OR_SERVER)

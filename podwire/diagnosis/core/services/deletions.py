@@ -8,6 +8,7 @@ from podwire.diagnosis.core.model.finding import FindingKind
 from podwire.diagnosis.core.services.containers import PodProblem
 from podwire.diagnosis.core.services.progress import STUCK_AFTER_S
 from podwire.diagnosis.core.views.objects import kubectl, last_warning, listed
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.kube.client.meta import parse_time
@@ -29,19 +30,19 @@ def overdue_deletion(pod: Object, evidence: Evidence) -> PodProblem:
     """Return what keeps a deleted pod from going away: its kubelet, its finalizers, or both."""
     describe = kubectl("describe", pod, "pod")
     reasons = []
-    remedy = f"See its state and events: {describe}"
+    remedy = Remedy("See its state and events", describe)
     if finalizers := items(pod, "metadata", "finalizers"):
         noun = "finalizer" if len(finalizers) == 1 else "finalizers"
         reasons.append(f"it still has the {noun} {listed(finalizers)}")
-        remedy = (
-            f"Run the controller that removes its {noun}; if there is none, remove the {noun} "
-            f"with: {kubectl('edit', pod, 'pod')}"
+        remedy = Remedy(
+            f"Run the controller that removes its {noun}; if there is none, remove the {noun} with",
+            kubectl("edit", pod, "pod"),
         )
     # The kubelet sets the grace period to 0 when it has finished, so its warnings are outdated.
     if pod["metadata"].get("deletionGracePeriodSeconds"):
         if error := _kill_error(pod, evidence):
             reasons.insert(0, f"the kubelet cannot stop it ({error})")
-            remedy = f"Correct the error, which is shown in full by: {describe}"
+            remedy = Remedy("Correct the error, which is shown in full by", describe)
         else:
             reasons.insert(0, "the kubelet has not finished stopping it")
     predicate = f"is still terminating over {STUCK_AFTER_S:.0f} s after its grace period"

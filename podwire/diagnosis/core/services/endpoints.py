@@ -30,6 +30,7 @@ from podwire.diagnosis.core.views.objects import (
     slices_of,
 )
 from podwire.emulator.base.commands import Command, advise, suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import service_versions
 
@@ -83,7 +84,7 @@ def _why_not_listed(
     pod = ready_pods[0]
     cause = f"Pod {label(pod)} is ready, but not yet an endpoint of Service {label(service)}"
     remedy = advise(
-        f"Try again; if this persists, check the control plane with: {suggest('status')}",
+        Remedy("Try again; if this persists, check the control plane with", suggest("status")),
         in_browser="Try again; if this persists, check the control plane on the map",
     )
     return about_service(FindingKind.ENDPOINTS_STALE, service, cause, remedy)
@@ -128,9 +129,9 @@ def _why_no_manual_endpoints(service: Object, port: Object | None, evidence: Evi
 
     cause = f"Service {label(service)} has no selector and no endpoints"
     options = ("-n", namespace_of(service), "--show-labels")
-    remedy = (
-        f"Add a selector, or an EndpointSlice with {SERVICE_NAME}={name_of(service)}; "
-        f"see: {Command('kubectl get endpointslices', options)}"
+    remedy = Remedy(
+        f"Add a selector, or an EndpointSlice with {SERVICE_NAME}={name_of(service)}; see",
+        Command("kubectl get endpointslices", options),
     )
     return about_service(FindingKind.NO_SELECTOR, service, cause, remedy)
 
@@ -152,7 +153,9 @@ def _port_name_mismatch(service: Object, port: Object, evidence: Evidence) -> Fi
             slices[0], advice="Give it the Service's", path=("ports",), value=[corrected]
         )
     else:
-        remedy = f"Use the same name and protocol in both; see: {show(slices[0], 'endpointslice')}"
+        remedy = Remedy(
+            "Use the same name and protocol in both; see", show(slices[0], "endpointslice")
+        )
     return about_service(FindingKind.ENDPOINTS_PORT_NAME, service, cause, remedy)
 
 
@@ -181,7 +184,7 @@ def _endpoints_of_other_version(service: Object, version: int) -> Finding:
     if label(service) == "kubernetes":
         cause += ": the API server publishes only the cluster's primary family"
         command = patch(service, "service", ("spec", "ipFamilyPolicy"), "SingleStack")
-        remedy = f"Restore its single family: {command}"
+        remedy: str = Remedy("Restore its single family", command)
     else:
         remedy = f"Create an EndpointSlice of addressType IPv{version} for it"
     return about_service(FindingKind.ENDPOINTS_FAMILY, service, cause, remedy)

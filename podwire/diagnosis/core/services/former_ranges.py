@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.metallb.kinds import POOLS
@@ -26,7 +26,7 @@ def why_in_no_pool(ip: str, evidence: Evidence) -> Finding | None:
     undo = pools.first(lambda each: _has(each.result, ip))
     if undo is None:
         return None
-    remedy = f"Undo that change: {command_line(undo)}"
+    remedy: str = by_undoing(undo, "Undo that change")
     for service in (evidence.origin or evidence).all("Service"):
         held = addresses_of(service)
         if any(_has(undo.current, each) and not _has(undo.result, each) for each in held):

@@ -9,7 +9,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.diagnosis.core.reasons import finding_of
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
@@ -61,7 +61,7 @@ def _with_deleted_parent(finding: Finding, evidence: Evidence) -> Finding:
     if undo is None:
         return finding
     cause = f"{finding.problem}, because {undo.clause}"
-    remedy = f"Create the deleted Gateway {undo.key.name} again: {command_line(undo)}"
+    remedy = by_undoing(undo, f"Create the deleted Gateway {undo.key.name} again")
     return replace(finding, cause=cause, problem="", remedy=remedy)
 
 

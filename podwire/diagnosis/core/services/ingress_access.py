@@ -6,7 +6,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line, continued
+from podwire.diagnosis.core.journal.undoing import by_undoing, continued
 from podwire.diagnosis.core.model.finding import FindingKind
 from podwire.diagnosis.core.services.ingress_backends import about_ingress
 from podwire.diagnosis.core.views.objects import label, listed
@@ -84,6 +84,6 @@ def _closed(ingress: Object, reason: str, evidence: Evidence) -> Finding:
     own = finding.subject
     edits = search(evidence).about(own).since_creation(own).without_creations()
     if undo := edits.repair(lambda trial: not _own_reasons(trial.get(*own) or ingress)):
-        remedy = f"{_UNDO_ADVICE}: {command_line(undo)}"
+        remedy = by_undoing(undo, _UNDO_ADVICE)
         return continued(finding, f"this follows a change: {undo.clause}", remedy)
     return finding

@@ -23,6 +23,7 @@ from podwire.diagnosis.core.views.objects import (
     similar_service,
     subject,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.userland.ingress.core.routes import PROTOCOL, routes_of
 from podwire.emulator.userland.ingress.core.rules import PREFIX, external_name_of, external_port
@@ -90,9 +91,9 @@ def about_ingress(
     command shows the Ingress instead.
     """
     if value:
-        remedy = f"{advice}: {patch(ingress, 'ingress', path, value)}"
+        remedy = Remedy(advice, patch(ingress, "ingress", path, value))
     else:
-        remedy = f"{advice}; see: {show(ingress, 'ingress')}"
+        remedy = Remedy(f"{advice}; see", show(ingress, "ingress"))
     return Finding(kind, Depth.SERVICE, cause, remedy, subject("Ingress", ingress))
 
 
@@ -178,7 +179,7 @@ def _unresolved_alias(route: Route, evidence: Evidence) -> Finding | None:
         f"Ingress {label(route.ingress)} sends to Service {name}, an alias of "
         f"{external_name_of(service)}, for which the controller has found no address"
     )
-    remedy = f"Correct its externalName; see: {show(service, 'service')}"
+    remedy = Remedy("Correct its externalName; see", show(service, "service"))
     return about_service(FindingKind.EXTERNAL_NAME, service, cause, remedy)
 
 

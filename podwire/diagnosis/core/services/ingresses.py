@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, with_effect
 from podwire.diagnosis.core.services.addresses import about_address
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
@@ -25,6 +25,7 @@ from podwire.diagnosis.core.views.objects import external_addresses, label, list
 from podwire.diagnosis.core.views.selectors import pod_labels
 from podwire.emulator.base.commands import advise
 from podwire.emulator.base.go.flags import flag_value
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
@@ -75,7 +76,7 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         lambda trial: _may_be_served(trial.get(*own) or ingress, trial)
     ):
         cause = f"{finding.cause}; this follows a change: {undo.clause}"
-        remedy = f"Undo that change: {command_line(undo)}"
+        remedy = by_undoing(undo, "Undo that change")
         return replace(finding, cause=cause, problem="", remedy=remedy)
     return finding
 
@@ -211,9 +212,9 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
             )
             if undo := _undo_of_type(service, evidence):
                 cause += f"; this follows a change: {undo.clause}"
-                remedy = (
-                    "Undo that change, which publishes all of this controller's Ingresses again: "
-                    f"{command_line(undo)}"
+                remedy = by_undoing(
+                    undo,
+                    "Undo that change, which publishes all of this controller's Ingresses again",
                 )
             about = subject("Ingress", ingress)
             return Finding(FindingKind.INGRESS_ADDRESS, Depth.SERVICE, cause, remedy, about)
@@ -299,5 +300,5 @@ def _no_rule_for_host(host: str, all_routes: list[Route]) -> Finding:
     cause = f"No Ingress has a rule for the host {host}"
     if all_routes:
         cause += f"; there are rules for {listed(route.host for route in all_routes)}"
-    remedy = "Request a host that has a rule, or add one; see: kubectl get ingresses -A"
+    remedy = Remedy("Request a host that has a rule, or add one; see", "kubectl get ingresses -A")
     return about_address(FindingKind.INGRESS_HOST, host, cause, remedy)

@@ -91,13 +91,14 @@ def with_listeners(problem: PodProblem, probe: FailedProbe, evidence: Evidence) 
             f"the pod listens on {listed_ports(listeners, port)} only",
             f"Correct the port in {setting}, or make the server listen on port {port}",
         )
+    log = probe.container.read_log()
     if probe.restarts_container:
         change = "raise the failureThreshold of" if probe.kind == "startup" else "delay"
         return because(
             "the container listened on no port when the kubelet killed it",
-            f"If it needs longer to start, {change} {setting}. {probe.container.read_log()}",
+            log.with_advice(f"If it needs longer to start, {change} {setting}. {log.advice}"),
         )
-    return because("the container listens on no port", probe.container.read_log())
+    return because("the container listens on no port", log)
 
 
 def _refused_port(probe: FailedProbe, evidence: Evidence) -> int:

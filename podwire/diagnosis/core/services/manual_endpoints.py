@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents.controllers.shared.core.backends import MANAGED_BY
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.views.objects import (
     endpoints_of,
     kubectl,
@@ -21,6 +21,7 @@ from podwire.diagnosis.core.views.objects import (
     slices_of,
     subject,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.kube.client.meta import labels_of
 
@@ -93,7 +94,7 @@ def remove_listing(listing: Listing, service: Object, evidence: Evidence) -> str
     if undo := edits.first(
         lambda each: listing.ip in _addresses_in(each.current) - _addresses_in(each.result)
     ):
-        return f"Undo the change that added it: {command_line(undo)}"
+        return by_undoing(undo, "Undo the change that added it")
 
     resource = listing.kind.lower()
     has_others = any(each.ip != listing.ip for each in endpoints_of(service, None, evidence))
@@ -101,15 +102,15 @@ def remove_listing(listing: Listing, service: Object, evidence: Evidence) -> str
         advice = "Correct the address"
         if not service["spec"].get("selector"):
             advice += ", or give the Service a selector"
-        return f"{advice}; see: {show(listing.obj, resource)}"
+        return Remedy(f"{advice}; see", show(listing.obj, resource))
     if listing.kind == "Endpoints":
-        return f"Remove the address; see: {show(listing.obj, resource)}"
+        return Remedy("Remove the address; see", show(listing.obj, resource))
     if len(listing.endpoint_slice["endpoints"]) == 1:
         deletion = kubectl("delete", listing.obj, resource)
-        return f"Delete the EndpointSlice, which has no other endpoint: {deletion}"
+        return Remedy("Delete the EndpointSlice, which has no other endpoint", deletion)
     operation = f'[{{"op":"remove","path":"/endpoints/{listing.position}"}}]'
     command = kubectl("patch", listing.obj, resource, "--type=json", "-p", operation)
-    return f"Remove that endpoint: {command}"
+    return Remedy("Remove that endpoint", command)
 
 
 def _addresses_in(obj: Object | None) -> set[str]:

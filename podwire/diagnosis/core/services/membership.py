@@ -17,7 +17,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Subject
 from podwire.diagnosis.core.services.applications import is_stranger, own_labels
 from podwire.diagnosis.core.services.manual_endpoints import (
@@ -35,6 +35,7 @@ from podwire.diagnosis.core.views.objects import (
 )
 from podwire.diagnosis.core.views.pod_sources import revision_of, workload_of
 from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels, selected
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.labels import (
     format_labels,
     from_label_selector,
@@ -101,7 +102,7 @@ def _published_unready(service: Object, odd: Object) -> Membership | None:
     command = patch(service, "service", ("spec", "publishNotReadyAddresses"), False)
     return Membership(
         reason="it is not ready, but the Service has publishNotReadyAddresses: true",
-        remedy=f"Send traffic only to ready pods: {command}",
+        remedy=Remedy("Send traffic only to ready pods", command),
     )
 
 
@@ -121,7 +122,7 @@ def _by_change(
     undo = edits.repair(excludes_only_odd)
     if undo is None:
         return None
-    remedy = f"Undo that change: {command_line(undo)}"
+    remedy = by_undoing(undo, "Undo that change")
     return Membership(f"the selector matches it because {undo.clause}", remedy, is_new=True)
 
 
@@ -137,15 +138,13 @@ def _by_rollout(odd: Object, right: Sequence[Object], evidence: Evidence) -> Mem
     is_paused = workload["spec"].get("paused")
     rollout = "paused rollout" if is_paused else "unfinished rollout"
     if created_at(odd) < max(map(created_at, siblings)):
-        remedy = f"Wait for the rollout: {kubectl('rollout status', workload, resource)}"
+        remedy = Remedy("Wait for the rollout", kubectl("rollout status", workload, resource))
         if is_paused:
-            remedy = f"Finish the rollout: {resume}"
+            remedy = Remedy("Finish the rollout", resume)
         return Membership(f"it has the old revision in the {rollout} of {name}", remedy)
-    commands = str(kubectl("rollout undo", workload, resource))
-    if is_paused:
-        commands = f"{resume} && {commands}"
+    commands = resume if is_paused else "", kubectl("rollout undo", workload, resource)
     reason = f"it has the new revision in the {rollout} of {name}"
-    return Membership(reason, f"Return to the previous revision: {commands}")
+    return Membership(reason, Remedy("Return to the previous revision", *commands))
 
 
 def _by_shared_labels(
@@ -169,7 +168,9 @@ def _by_shared_labels(
     remedy = "" if is_meant else _exclude(service, odd, evidence, may_stop=is_new)
     if not remedy:
         describe = kubectl("describe", service, "service")
-        remedy = f"Repair the pod, or give it labels that the selector excludes; see: {describe}"
+        remedy = Remedy(
+            "Repair the pod, or give it labels that the selector excludes; see", describe
+        )
     return Membership(reason, remedy, is_new)
 
 
@@ -191,21 +192,23 @@ def _exclude(service: Object, odd: Object, evidence: Evidence, *, may_stop: bool
     if added := _distinguishing_label(service, odd, evidence):
         key, value = added
         command = patch(service, "service", ("spec", "selector", key), value)
-        return f"Add {key}={value}, which only the other pods have, to the selector: {command}"
+        return Remedy(
+            f"Add {key}={value}, which only the other pods have, to the selector", command
+        )
     owner = workload_of(odd)
     if owner.kind == "Pod":
         for key in service["spec"]["selector"]:
             if not _is_label_needed(key, odd, service, evidence):
                 command = str(kubectl("label", odd, "pod", f"{key}-"))
-                return f"Remove the label {key} from the pod: {command}"
+                return Remedy(f"Remove the label {key} from the pod", command)
     workload = evidence.get(*owner)
     if not may_stop or workload is None:
         return ""
     if owner.kind in ("Deployment", "StatefulSet"):
         stop = kubectl("scale", workload, owner.kind.lower(), "--replicas=0")
-        return f"Stop all pods of {owner.kind} {owner.name} until it has other labels: {stop}"
+        return Remedy(f"Stop all pods of {owner.kind} {owner.name} until it has other labels", stop)
     stop = kubectl("delete", workload, owner.kind.lower())
-    return f"Delete {owner.kind} {owner.name}, and create it with other labels: {stop}"
+    return Remedy(f"Delete {owner.kind} {owner.name}, and create it with other labels", stop)
 
 
 def _distinguishing_label(

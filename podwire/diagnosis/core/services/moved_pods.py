@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.diagnosis.core.journal.search import search
-from podwire.diagnosis.core.journal.undoing import command_line, continued
+from podwire.diagnosis.core.journal.undoing import by_undoing, continued
 from podwire.diagnosis.core.model.finding import FindingKind, as_clause
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.services.pods import why_not_ready
@@ -78,7 +78,7 @@ def _of_proxy(
     newer = search(evidence).until(lambda each: each.change["time"] <= since)
     has_served = newer.where(lambda each: _is_bound(each.result, nodes[0], service))
     if undo := has_served.first(lambda each: not _is_bound(each.current, nodes[0], service)):
-        remedy = f"Undo that change, so that a pod runs on {machine}: {command_line(undo)}"
+        remedy = by_undoing(undo, f"Undo that change, so that a pod runs on {machine}")
         return continued(finding, f"it lost its endpoint because {undo.clause}", remedy)
     for pod in selected_pods(service, evidence):
         is_local = pod["spec"].get("nodeName") == name_of(nodes[0])

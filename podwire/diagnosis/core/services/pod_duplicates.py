@@ -18,6 +18,7 @@ from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.views.objects import label, listed, machine_of
 from podwire.diagnosis.core.views.places import NetworkNamespace, places
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.meta import is_deleting, pod_ips
 
@@ -148,7 +149,7 @@ def _remedy(owners: Sequence[_Holder]) -> str:
                 return f"Choose another address in the annotation {key} of pod {owner.name}."
         commands.append(Command("kubectl delete pod", ("-n", namespace_of(pod), name_of(pod))))
     which = "these pods with new addresses" if owners[1:] else "the pod with a new address"
-    return f"Recreate {which}: {' && '.join(map(str, commands))}"
+    return Remedy(f"Recreate {which}", *commands)
 
 
 def _added_later(intruder: _Holder, owner: _Holder) -> Finding:
@@ -158,7 +159,7 @@ def _added_later(intruder: _Holder, owner: _Holder) -> Finding:
         FindingKind.STRAY_ADDRESS,
         Depth.KERNEL,
         f"{place} has the stray address {address} on {_INTERFACE}",
-        f"Remove it: {place.command(deletion)}",
+        Remedy("Remove it", place.command(deletion)),
         so=f"it has the same address as pod {owner}",
     )
     return removing(finding, Removal((place.deletion(deletion),), needs_reaction=True))

@@ -29,6 +29,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import dig, is_true, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import created_at, is_deleting, key_of, parse_time
@@ -145,7 +146,7 @@ def _stuck(pod: Object, starting: PodProblem) -> PodProblem:
     if not any(
         "running" in each.get("state", {}) for each in items(pod, "status", "initContainerStatuses")
     ):
-        remedy = f"See its state and events: {kubectl('describe', pod, 'pod')}"
+        remedy = Remedy("See its state and events", kubectl("describe", pod, "pod"))
     predicate = starting.predicate if pod["spec"].get("nodeName") else "is not scheduled"
     duration = f"no progress for over {MAX_START_S / 60:.0f} minutes"
     return PodProblem(FindingKind.POD_STUCK, f"{predicate} ({duration})", remedy)
@@ -166,7 +167,7 @@ def _node_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | No
         return PodProblem(
             FindingKind.POD_NODE_MISSING,
             f"is assigned to the node {node}, which does not exist",
-            "Recreate the pod with a nodeName from: kubectl get nodes",
+            Remedy("Recreate the pod with a nodeName from", "kubectl get nodes"),
         )
     ready = condition(node_object, "Ready")
     if ready.get("status", "True") != "True":
@@ -175,7 +176,7 @@ def _node_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | No
         return PodProblem(
             FindingKind.POD_NODE_DOWN,
             f"is on {node}, which is not ready: {quoted(message)}",
-            f"Check the node: {kubectl('describe', node_object, 'node')}",
+            Remedy("Check the node", kubectl("describe", node_object, "node")),
         )
     return None
 
@@ -195,7 +196,7 @@ def _end_of_life(pod: Object, evidence: Evidence) -> PodProblem | None:
         return PodProblem(
             FindingKind.POD_FINISHED,
             f"has finished ({quoted(outcome)}) and will not be restarted",
-            f"Find out why, then recreate it: {kubectl('describe', pod, 'pod')}",
+            Remedy("Find out why, then recreate it", kubectl("describe", pod, "pod")),
         )
     return None
 
@@ -226,7 +227,7 @@ def _unschedulable(pod: Object) -> PodProblem | None:
     return PodProblem(
         FindingKind.POD_UNSCHEDULABLE,
         f"cannot be scheduled: {quoted(message)}",
-        f"Change its requirements or the nodes; see: {kubectl('describe', pod, 'pod')}",
+        Remedy("Change its requirements or the nodes; see", kubectl("describe", pod, "pod")),
     )
 
 
@@ -246,7 +247,7 @@ def _injected_fault(pod: Object, evidence: Evidence) -> PodProblem | None:
             continue
         addresses_by_pod = dict(active.pods)
         if key_of(pod) in addresses_by_pod:
-            remedy = str(suggest("heal", fault.place))
+            remedy = Remedy("", suggest("heal", fault.place))
             return PodProblem(FindingKind.POD_FAULT, f"has an injected fault: {fault}", remedy)
     return None
 
@@ -272,7 +273,7 @@ def _setup_problem(pod: Object, node: str, evidence: Evidence) -> PodProblem | N
     return PodProblem(
         FindingKind.POD_VOLUME,
         f"cannot mount a volume: {quoted(cause)}",
-        f"{remedy}; see: {kubectl('describe', pod, 'pod')}",
+        Remedy(f"{remedy}; see", kubectl("describe", pod, "pod")),
     )
 
 
@@ -284,7 +285,7 @@ def _sandbox_failure(pod: Object, node: str, message: str) -> PodProblem:
     return PodProblem(
         FindingKind.POD_SANDBOX,
         f"cannot get a network sandbox on {node}: {quoted(message, MAX_SANDBOX_ERROR)}",
-        f"Correct the error, which is shown in full by: {kubectl('describe', pod, 'pod')}",
+        Remedy("Correct the error, which is shown in full by", kubectl("describe", pod, "pod")),
     )
 
 
@@ -335,4 +336,4 @@ def _closed_readiness_gate(pod: Object) -> PodProblem | None:
 
 def _still_starting(pod: Object) -> PodProblem:
     wait = kubectl("wait --for=condition=Ready", pod, "pod")
-    return PodProblem(FindingKind.POD_STARTING, "is still starting", f"Wait for it: {wait}")
+    return PodProblem(FindingKind.POD_STARTING, "is still starting", Remedy("Wait for it", wait))

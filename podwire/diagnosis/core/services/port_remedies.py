@@ -19,6 +19,7 @@ from podwire.diagnosis.core.views.objects import (
     show,
     slices_of,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
@@ -32,10 +33,12 @@ def set_protocol(service: Object, port: Object, protocol: str) -> str:
     for other in ports:
         if (other["port"], protocol_of(other)) == (port["port"], protocol):
             # The API server would reject a second port with this number and protocol.
-            return f"Start a server for it, or remove the port; see: {show(service, 'service')}"
+            return Remedy(
+                "Start a server for it, or remove the port; see", show(service, "service")
+            )
     path = ("spec", "ports", ports.index(port), "protocol")
     command = patch(service, "service", path, protocol.upper())
-    return f"Set the port's protocol to {protocol.upper()}: {command}"
+    return Remedy(f"Set the port's protocol to {protocol.upper()}", command)
 
 
 def set_target_port(service: Object, port: Object, pod: Object, evidence: Evidence) -> str:
@@ -45,7 +48,7 @@ def set_target_port(service: Object, port: Object, pod: Object, evidence: Eviden
         number = candidates[0]
         if service["spec"].get("selector"):
             path = ("spec", "ports", ports_of(service).index(port), "targetPort")
-            return f"Set targetPort to {number}: {patch(service, 'service', path, number)}"
+            return Remedy(f"Set targetPort to {number}", patch(service, "service", path, number))
         # Without a selector, targetPort has no effect: the number is in the EndpointSlice.
         slices = slices_of(service, evidence)
         if len(slices) == 1:
@@ -57,7 +60,9 @@ def set_target_port(service: Object, port: Object, pod: Object, evidence: Eviden
                 value=number,
             )
     describe = kubectl("describe", service, "service")
-    return f"Start a server on that port, or send to the port of the right server; see: {describe}"
+    return Remedy(
+        "Start a server on that port, or send to the port of the right server; see", describe
+    )
 
 
 def set_in_slice(endpoint_slice: Object, *, advice: str, path: Path, value: object) -> str:
@@ -68,5 +73,5 @@ def set_in_slice(endpoint_slice: Object, *, advice: str, path: Path, value: obje
     """
     kind, source = edited_source(endpoint_slice)
     if kind == "Endpoints":
-        return f"{advice}; see: {show(source, 'endpoints')}"
-    return f"{advice}: {patch(endpoint_slice, 'endpointslice', path, value)}"
+        return Remedy(f"{advice}; see", show(source, "endpoints"))
+    return Remedy(advice, patch(endpoint_slice, "endpointslice", path, value))

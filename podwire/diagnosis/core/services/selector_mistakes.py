@@ -25,6 +25,7 @@ from podwire.diagnosis.core.views.selectors import (
     selected,
 )
 from podwire.emulator.base.commands import Command
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.typos import similar
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
@@ -125,9 +126,9 @@ def correct_selector(service: Object, guesses: list[Guess], evidence: Evidence) 
     """Return the remedy for a wrong selector; its command sets one only if that is certain."""
     if guesses and _are_conclusive(guesses, service, evidence):
         command = patch(service, "service", ("spec", "selector"), guesses[0].selector)
-        return f"Correct the selector: {command}"
+        return Remedy("Correct the selector", command)
     list_pods = Command("kubectl get pods", ("-n", namespace_of(service), "--show-labels"))
-    return f"Start a pod with these labels, or correct the selector; compare: {list_pods}"
+    return Remedy("Start a pod with these labels, or correct the selector; compare", list_pods)
 
 
 def _are_conclusive(guesses: list[Guess], service: Object, evidence: Evidence) -> bool:

@@ -28,6 +28,7 @@ from podwire.diagnosis.core.views.objects import (
     protocol_of,
     selected_pods,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.labels import format_labels
 from podwire.emulator.kube.apimachinery.objects import dig
 
@@ -94,7 +95,7 @@ def why_endpoint_closed(
         return about_service(FindingKind.ENDPOINT_CLOSED, service, cause, membership.remedy)
     action = "Narrow the selector" if selector else "Change the endpoints"
     describe = kubectl("describe", service, "service")
-    remedy = f"{action} to exclude {owner_of(endpoint.ip, evidence)}; see: {describe}"
+    remedy = Remedy(f"{action} to exclude {owner_of(endpoint.ip, evidence)}; see", describe)
     return about_service(FindingKind.ENDPOINT_CLOSED, service, cause, remedy)
 
 
@@ -110,9 +111,10 @@ def _remedy_for_all_endpoints(
         if guesses[0].pod not in selected_pods(service, evidence):
             return correct_selector(service, guesses, evidence)
         if pod and not listeners_at(endpoint.ip, evidence):
-            return (
+            return Remedy(
                 "If the server is still starting, wait; a readinessProbe of its port would keep "
-                f"clients away until then. Otherwise, read its log: {kubectl('logs', pod, '')}"
+                "clients away until then. Otherwise, read its log",
+                kubectl("logs", pod, ""),
             )
     return set_target_port(service, port, pod, evidence)
 

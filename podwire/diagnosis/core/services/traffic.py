@@ -13,7 +13,13 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.daemon_journal import journal_of
-from podwire.diagnosis.core.model.finding import Depth, FindingKind, as_clause, with_effect
+from podwire.diagnosis.core.model.finding import (
+    Depth,
+    FindingKind,
+    as_clause,
+    remedy_in,
+    with_effect,
+)
 from podwire.diagnosis.core.reasons import finding_of
 from podwire.diagnosis.core.services import addresses
 from podwire.diagnosis.core.services.former_ranges import why_in_no_pool
@@ -27,7 +33,6 @@ from podwire.diagnosis.core.views.objects import (
 )
 from podwire.diagnosis.core.views.places import is_router
 from podwire.emulator.kube.apimachinery.objects import namespace_of
-from podwire.emulator.kube.changes.corrections import UNDO
 from podwire.emulator.kube.client.announcements import (
     addresses_of,
     announcing_node,
@@ -83,7 +88,7 @@ def _one_per_change(findings: Iterable[Finding]) -> list[Finding]:
     """Make the further Services that one undo repairs the effects of the first one's finding."""
     distinct: dict[object, Finding] = {}
     for finding in findings:
-        key = finding.remedy if finding.remedy.startswith(UNDO) else finding.subject
+        key = finding.remedy if remedy_in(finding).purpose == "undo" else finding.subject
         distinct[key] = with_effect(distinct[key], finding.cause) if key in distinct else finding
     return list(distinct.values())
 

@@ -13,6 +13,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.diagnosis.core.views.selectors import WORKLOADS, selected
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
 from podwire.emulator.kube.apimachinery.objects import namespace_of
 
@@ -58,25 +59,25 @@ def _why_workload_is_empty(workload_kind: str, workload: Object, evidence: Evide
     if workload["spec"].get("replicas") == 0:
         kind = FindingKind.SCALED_TO_ZERO
         predicate = "is scaled to 0 replicas"
-        remedy = f"Scale it up: {kubectl('scale', workload, resource, '--replicas=1')}"
+        remedy = Remedy("Scale it up", kubectl("scale", workload, resource, "--replicas=1"))
     elif error := _creation_error(workload, evidence):
         kind = FindingKind.PODS_NOT_CREATED
         reason = error.rpartition("is forbidden: ")[2]
         predicate = f"cannot create pods: {quoted(reason)}"
-        remedy = f"Correct what rejects its pods; see: {describe}"
+        remedy = Remedy("Correct what rejects its pods; see", describe)
     elif workload["spec"].get("paused"):
         kind = FindingKind.ROLLOUT_PAUSED
         predicate = "is paused and has created no pods"
-        remedy = f"Resume it: {kubectl('rollout resume', workload, resource)}"
+        remedy = Remedy("Resume it", kubectl("rollout resume", workload, resource))
     # The number is also 0 until the controller has observed a new DaemonSet.
     elif status.get("desiredNumberScheduled") == 0 and status.get("observedGeneration"):
         kind = FindingKind.NO_MATCHING_NODE
         predicate = "matches no node"
-        remedy = f"Correct its node selector or tolerations; see: {describe}"
+        remedy = Remedy("Correct its node selector or tolerations; see", describe)
     else:
         kind = FindingKind.POD_STARTING
         predicate = "has not created its pods yet"
-        remedy = f"Wait for it: {kubectl('rollout status', workload, resource)}"
+        remedy = Remedy("Wait for it", kubectl("rollout status", workload, resource))
 
     cause = f"{workload_kind} {label(workload)} {predicate}"
     return Finding(kind, Depth.WORKLOAD, cause, remedy, subject(workload_kind, workload))

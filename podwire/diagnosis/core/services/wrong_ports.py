@@ -21,14 +21,15 @@ from podwire.diagnosis.core.views.objects import (
     protocol_of,
     selected_pods,
 )
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.objects import name_of
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.model.attempt import Exchange
     from podwire.diagnosis.core.model.evidence import Evidence, Object
 
-_USE_A_NODE_PORT: Final = (
-    "Use the nodePort of a NodePort or LoadBalancer Service; see: kubectl get services -A"
+_USE_A_NODE_PORT: Final = Remedy(
+    "Use the nodePort of a NodePort or LoadBalancer Service; see", "kubectl get services -A"
 )
 
 

@@ -11,7 +11,7 @@ from dataclasses import replace
 from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject, remedy_in
 from podwire.diagnosis.core.views.selectors import ANY_NAMESPACE, MAX_CANDIDATES, selected
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text import phrases
@@ -98,9 +98,9 @@ def punctuated(finding: Finding) -> Finding:
 
     A command follows a colon, and users would paste the period with it.
     """
-    remedy = finding.remedy
+    remedy = remedy_in(finding)
     if ": " not in remedy:
-        remedy = _with_period(remedy)
+        remedy = remedy.with_advice(_with_period(remedy.advice))
     return replace(finding, cause=_with_period(finding.cause), remedy=remedy)
 
 

@@ -180,3 +180,9 @@ def is_router(evidence: Evidence, name: str) -> bool:
 def is_static_router(evidence: Evidence, name: str) -> bool:
     """Return whether a machine is a router without BGP, which the user configures with routes."""
     return is_router(evidence, name) and not evidence.topology.by_name[name].speaks_bgp
+
+
+def deletion_commands(deletions: Sequence[Deletion], evidence: Evidence) -> list[Command]:
+    """Return the commands of the deletions whose network namespaces still exist."""
+    places = ((place_at(evidence, node, netns), words) for node, netns, words in deletions)
+    return [place.command(words) for place, words in places if place]

@@ -26,6 +26,7 @@ from podwire.diagnosis.core.calls.lasting_calls import (
     note_on_omitted,
 )
 from podwire.diagnosis.core.model.finding import Depth
+from podwire.emulator.base.remedy import Remedy
 from tests.support.diagnosis.calls import CART, CRASHED, NO_DB, SHOP, calling, connection, lookup
 from tests.support.diagnosis.edits import edited, with_field
 from tests.support.diagnosis.evidence import Fields, pod, service
@@ -217,7 +218,7 @@ def test_a_fault_of_the_network_replaces_only_a_guess_about_a_probe() -> None:
         assert root.kind == "pod-probe"
         return root.remedy
 
-    guess = "Correct the readinessProbe of container main, or the server"
+    guess = Remedy("Correct the readinessProbe of container main, or the server", purpose="guess")
     fault = finding("sysctl-mismatch", "Machine/node-0", "Forwarding is off.", "", Depth.KERNEL)
     assert remedy(guess, fault) == "Pod shop may recover when that fault is repaired."
     assert remedy("Bind the server to 0.0.0.0.", fault) == "Bind the server to 0.0.0.0."

@@ -17,6 +17,7 @@ from podwire.diagnosis.core.calls.repeated_calls import (
 )
 from podwire.diagnosis.core.model.attempt import Failure, Flow
 from podwire.diagnosis.core.model.change import Change
+from podwire.emulator.base.remedy import Remedy
 from tests.support.diagnosis.calls import NO_DB, connection, lookup
 from tests.support.diagnosis.dns import DNS_IP, answer, dns_cluster, resolv_conf, resolver, review
 from tests.support.diagnosis.edits import annotated, edited, owned
@@ -163,5 +164,5 @@ def test_a_target_is_not_blamed_for_a_fault_of_its_server() -> None:
     deletion = Change(0, "object", "Service db", "was deleted", undo="kubectl create")
     listing = replace(NO_DB, changes=(deletion, replace(deletion, undo="")))
     assert with_edits(listing, lookup(), "web", "db") is not listing
-    undoing = replace(listing, remedy="Undo that change: kubectl create")
+    undoing = replace(listing, remedy=Remedy("Undo that change", "kubectl create"))
     assert with_edits(undoing, lookup(), "web", "db") is undoing

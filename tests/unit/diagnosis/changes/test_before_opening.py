@@ -9,7 +9,7 @@ import pytest
 
 from podwire.diagnosis.core.changes.before_opening import undo_instead, undoes_a_change
 from podwire.diagnosis.core.model.change import Change
-from podwire.diagnosis.core.policies.drops import MAY_BE_INTENDED
+from podwire.emulator.base.remedy import Remedy
 from tests.support.diagnosis.edits import annotated, edited
 from tests.support.diagnosis.evidence import service
 from tests.support.diagnosis.policies import WEAVE, dropped, policy
@@ -20,7 +20,8 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.attempt import Exchange
     from podwire.diagnosis.core.model.finding import Finding
 
-OPENING = finding("policy-mismatch", "NetworkPolicy/guard", "The policy drops it.", MAY_BE_INTENDED)
+ADMIT = Remedy("Admit it", purpose="admission")
+OPENING = finding("policy-mismatch", "NetworkPolicy/guard", "The policy drops it.", ADMIT)
 DROPPED = dropped(to=(WEB_IP, 8099), sent_to=(CLUSTER_IP, 80))
 
 
@@ -55,12 +56,11 @@ def test_an_undo_that_would_not_help_is_not_offered() -> None:
 @pytest.mark.parametrize(
     ("remedy", "expected"),
     [
-        ("Undo that change: kubectl patch", True),
-        ("If that was not intended, undo that change: kubectl patch", True),
-        ("Start it again: kubectl scale", True),
-        ("Open the port: echo undo that change", False),
+        (Remedy("Take it back", "kubectl patch", purpose="undo"), True),
+        (Remedy("Start it again", "kubectl scale"), True),
+        (Remedy("Open the port", "echo undo that change"), False),
     ],
 )
-def test_an_undo_is_recognized_by_its_advice_or_its_command(remedy: str, expected: bool) -> None:
+def test_an_undo_is_recognized_by_its_purpose_or_its_command(remedy: str, expected: bool) -> None:
     changes = tuple(Change(0, "object", "", "", undo=undo) for undo in ("", "kubectl scale"))
     assert undoes_a_change(replace(OPENING, remedy=remedy, changes=changes)) == expected

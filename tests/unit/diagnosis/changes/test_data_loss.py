@@ -11,6 +11,7 @@ from podwire.diagnosis.core.commands.data_loss import losses_of
 from podwire.diagnosis.core.diffs.remedies import with_full_remedy
 from podwire.diagnosis.core.model.evidence import Evidence
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.emulator.base.remedy import Remedy
 
 CLAIM = "PersistentVolumeClaim"
 
@@ -92,20 +93,23 @@ def remedy(text: str, about: Subject, kind: FindingKind = FindingKind.POD_CRASH)
 
 def test_no_kind_of_finding_deletes_a_claim_that_is_not_its_cause() -> None:
     about = Subject("StatefulSet", "db", "default")
-    shown = {remedy("Undo that: kubectl delete statefulset/db", about, x) for x in FindingKind}
+    shown = {
+        remedy(Remedy("Undo that", "kubectl delete statefulset/db"), about, x) for x in FindingKind
+    }
     assert shown == {
         f"Undo that. There is no command, because it would delete {CLAIM} db-0 and its files."
     }
 
 
 def test_the_deletion_of_the_cause_says_what_is_lost() -> None:
-    assert remedy("Undo that: kubectl delete pvc/a", Subject(CLAIM, "a", "default")) == (
+    assert remedy(Remedy("Undo that", "kubectl delete pvc/a"), Subject(CLAIM, "a", "default")) == (
         f"Undo that. This deletes {CLAIM} a and its files: kubectl delete pvc/a"
     )
 
 
 def test_an_ephemeral_claim_goes_only_with_the_pod_that_is_the_cause() -> None:
-    command, pod = "kubectl rollout restart deployment/web", Subject("Pod", "web-1-a", "default")
+    command = Remedy("", "kubectl rollout restart deployment/web")
+    pod = Subject("Pod", "web-1-a", "default")
     assert remedy(command, pod) == f"This deletes {CLAIM} scratch and its files: {command}"
     assert "kubectl" not in remedy(command, pod._replace(name="other"))
 

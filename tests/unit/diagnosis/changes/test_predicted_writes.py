@@ -20,6 +20,7 @@ from podwire.diagnosis.core.diffs.writes import (
 from podwire.diagnosis.core.journal.undoing import creation
 from podwire.diagnosis.core.model.change import Change
 from podwire.diagnosis.core.model.finding import Depth
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.changes.records import key_of
 from tests.support.diagnosis.edits import edited
 from tests.support.diagnosis.evidence import api_object, service
@@ -118,7 +119,7 @@ def test_the_journal_shows_only_that_settings_stay_the_same(arguments: str, is_e
 def test_a_remedy_shows_three_objects(count: int, rest: tuple[str, ...]) -> None:
     objects = [api_object("Secret", "hidden", data={"a": "x" * 90})]
     objects += [{"kind": "Pod", "metadata": {"name": f"p{number}"}} for number in range(count)]
-    remedy = f"Create them: {' && '.join(map(creation, objects))}"
+    remedy = Remedy("Create them", *map(creation, objects))
     found = with_full_remedy(finding("unknown", "Pod/p0", "", remedy), EVIDENCE)
     assert found.diff == ("Pod p0 is created:", "Pod p1 is created:", "Pod p2 is created:", *rest)
 
@@ -136,7 +137,7 @@ def test_a_release_is_named_once_if_the_user_has_to_correct_its_object() -> None
         replace(plain, kind="pod-starting"),
         replace(plain, kind="pod-node-down"),
         replace(plain, depth=Depth.UNKNOWN),
-        replace(plain, remedy="End the fault: podwire heal"),
+        replace(plain, remedy=Remedy("End the fault", "podwire heal")),
     ):
         assert with_release(unchanged, EVIDENCE) == unchanged
     suspected = replace(plain, depth=Depth.UNKNOWN, changes=(Change(0, "object", "", ""),))

@@ -12,6 +12,7 @@ from podwire.diagnosis.core.changes.relevance import touches
 from podwire.diagnosis.core.changes.scope import Scope, scope_of
 from podwire.diagnosis.core.model.attempt import Attempt, Lookup
 from podwire.diagnosis.core.model.finding import Depth, Finding
+from podwire.emulator.base.remedy import Remedy
 from tests.support.diagnosis import packets
 from tests.support.diagnosis.edits import START, Delete, annotated, created, edited, with_field
 from tests.support.diagnosis.evidence import (
@@ -248,8 +249,8 @@ def test_the_setup_is_not_listed_below_an_edit_that_the_cause_names() -> None:
 
     assert targets("Ingress shop wins.") == ["last", "shop"]
     assert targets("Ingress last wins.") == ["last", "shop", "first"]
-    assert targets("It wins.", "kubectl delete ingress/last") == ["last", "shop"]
-    assert targets("Ingress shop wins.", "kubectl delete ingress/first")[-1] == "first"
+    assert targets("It wins.", Remedy("", "kubectl delete ingress/last")) == ["last", "shop"]
+    assert targets("Ingress shop wins.", Remedy("", "kubectl delete ingress/first"))[-1] == "first"
 
 
 def test_notes_and_loops_of_changes_get_no_list() -> None:

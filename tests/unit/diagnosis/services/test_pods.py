@@ -243,6 +243,7 @@ def test_each_pull_error_names_the_image(reason: str) -> None:
     kind, cause, remedy = problem(with_container({"waiting": {"reason": reason}}))
     assert (kind, cause) == ("pod-image", f"cannot pull the image shop:v1 ({reason})")
     assert ("unknown=stand-in" in remedy) == (reason != "InvalidImageName")
+    assert "the image's name" in remedy.partition(".")[0]  # a typo is the likeliest cause
 
 
 def test_any_other_reason_to_wait_is_a_mistake_in_the_configuration() -> None:
