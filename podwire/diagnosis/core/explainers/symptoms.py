@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.cluster.client.trace_text import heading, last_seen
+from podwire.diagnosis.core.model.attempt import first_failed
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.packets.flooding import without_copies
 from podwire.diagnosis.core.packets.journey import journey_of
@@ -26,7 +27,7 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
 
     ``pods`` has the names of pods by those of their network namespaces.
     """
-    failed = _first_failure(attempt)
+    failed = first_failed(attempt.exchanges)
     if failed is not None and failed.purpose == "request" and not failed.steps:
         return _failed_request(attempt, failed)
     symptom = _symptom(attempt, failed, pods)
@@ -37,13 +38,6 @@ def describe(attempt: Attempt, pods: Mapping[str, str]) -> Finding | None:
         cause=f"The cause is unknown; {symptom}.",
         remedy=f"Run '{suggest('diagnose')}', and '{suggest('trace', '-v')}' for every step.",
     )
-
-
-def _first_failure(attempt: Attempt) -> Exchange | None:
-    for exchange in attempt.exchanges:
-        if exchange.failed:
-            return exchange
-    return None
 
 
 def _symptom(attempt: Attempt, failed: Exchange | None, pods: Mapping[str, str]) -> str:

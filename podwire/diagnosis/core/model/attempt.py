@@ -17,7 +17,7 @@ from podwire.diagnosis.core.model.families import only
 from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Mapping, Sequence
 
     from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_messages import Step
@@ -240,3 +240,8 @@ class Failure(NamedTuple):
     flow: Flow
     exchanges: tuple[Exchange, ...]
     share: float
+
+
+def first_failed(exchanges: Sequence[Exchange]) -> Exchange | None:
+    """Return the first exchange that has failed, or None."""
+    return next((exchange for exchange in exchanges if exchange.failed), None)

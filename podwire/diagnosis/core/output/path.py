@@ -10,6 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.diagnosis.core.model.attempt import first_failed
 from podwire.diagnosis.core.output.loops import with_folded_loops
 from podwire.diagnosis.core.output.stages import NOTABLE_DELAY_S, stages_of
 from podwire.diagnosis.core.packets.journey import journey_of
@@ -34,11 +35,11 @@ def shown_exchange(attempt: Attempt, explained: Exchange | None = None) -> Excha
     """
     if explained is not None and explained in attempt.exchanges:
         return explained
-    lost_query = _first_failed(attempt.made_for("lookup"))
+    lost_query = first_failed(attempt.made_for("lookup"))
     if attempt.lookup and attempt.lookup.error and lost_query is not None:
         return lost_query
     probes = [exchange for exchange in attempt.exchanges if exchange.purpose != "lookup"]
-    return _first_failed(probes) or next(iter(probes), None)
+    return first_failed(probes) or next(iter(probes), None)
 
 
 def short_path(
@@ -96,13 +97,6 @@ def _connection_like(shown: Exchange, attempt: Attempt) -> Exchange:
         if connect.receiver == shown.receiver:
             return connect
     return connects[0]
-
-
-def _first_failed(exchanges: Sequence[Exchange]) -> Exchange | None:
-    for exchange in exchanges:
-        if exchange.failed:
-            return exchange
-    return None
 
 
 def _gateway_stages(attempt: Attempt) -> list[Stage]:

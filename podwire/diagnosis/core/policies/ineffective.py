@@ -15,6 +15,7 @@ from podwire.agents.networkpolicy.core.flows import End, Flow
 from podwire.agents.networkpolicy.core.model import Block, Policy
 from podwire.agents.networkpolicy.core.rulings import is_near_miss, relevant_labels, ruling_of
 from podwire.agents.networkpolicy.core.verdicts import admission
+from podwire.diagnosis.core.model.attempt import first_failed
 from podwire.diagnosis.core.model.families import DEFAULT_ROUTES
 from podwire.diagnosis.core.model.finding import (
     Depth,
@@ -148,7 +149,7 @@ def _allows_own_version(pod: Object, direction: str, evidence: Evidence) -> bool
 
 def explain_not_blocked(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain why a policy that seems meant to block a successful attempt did not."""
-    if _has_failed(attempt):
+    if first_failed(attempt.exchanges):
         return None
     for flow in _flows(attempt, evidence):
         if isolating := policies_of(flow.own, flow.direction, evidence):
@@ -193,16 +194,12 @@ def _policies_in(namespace: str, evidence: Evidence) -> list[Object]:
 
 def policy_notes(attempt: Attempt, evidence: Evidence) -> Iterator[str]:
     """Yield a trace's notes: which rules of other tiers allow it, and the add-ons' problems."""
-    if not _has_failed(attempt):
+    if not first_failed(attempt.exchanges):
         notes = [admission(flow, rulings(flow, evidence)) for flow in _flows(attempt, evidence)]
         yield from filter(None, dict.fromkeys(notes))
     for finding in check_addon_policies(evidence):
         if not finding.is_note:
             yield finding.cause
-
-
-def _has_failed(attempt: Attempt) -> bool:
-    return any(exchange.failed for exchange in attempt.exchanges)
 
 
 def _flows(attempt: Attempt, evidence: Evidence) -> Iterator[Flow]:

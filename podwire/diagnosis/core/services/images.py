@@ -7,10 +7,9 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind
 from podwire.diagnosis.core.services.containers import LOAD_IMAGE, container_statuses
-from podwire.diagnosis.core.views.objects import containers_of, label, listed, subject
+from podwire.diagnosis.core.views.objects import containers_of, label, listed, port_numbers, subject
 from podwire.emulator.base.commands import advise
 from podwire.emulator.host.oci.core.references import STAND_IN_DIGEST
-from podwire.emulator.kube.apimachinery.objects import items
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -94,9 +93,9 @@ def missing_image(pod: Object, port: int) -> str:
 
     If some containers declare the port, only those count.
     """
-    is_declared = any(_declares(container, port) for container in containers_of(pod))
+    is_declared = any(port in port_numbers(container) for container in containers_of(pod))
     for container in _stand_ins(pod):
-        if not is_declared or _declares(container, port):
+        if not is_declared or port in port_numbers(container):
             return str(container["image"])
     return ""
 
@@ -110,7 +109,3 @@ def _stand_ins(pod: Object) -> list[Object]:
 def _runs_stand_in(status: Object) -> bool:
     is_running = "running" in status.get("state", {})
     return is_running and status.get("imageID", "").endswith(STAND_IN_DIGEST)
-
-
-def _declares(container: Object, number: int) -> bool:
-    return any(port["containerPort"] == number for port in items(container, "ports"))

@@ -28,6 +28,7 @@ from podwire.diagnosis.core.views.objects import (
     condition,
     endpoints_of,
     events_of,
+    port_numbers,
     selected_pods,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
@@ -171,7 +172,7 @@ def _listens_elsewhere(address: str, port: int, probe: FailedProbe, evidence: Ev
         return wrong_address(address, bound) is not None
     # A server can open the ports that it declares one after the other.
     open_ports = {listener["port"] for listener in listeners if listener["protocol"] == "tcp"}
-    return bool(open_ports) and not {port, *open_ports} <= _declared_ports(probe.container.spec)
+    return bool(open_ports) and not {port, *open_ports} <= port_numbers(probe.container.spec)
 
 
 def _is_obstructed(probe: FailedProbe, evidence: Evidence) -> bool:
@@ -247,9 +248,5 @@ def _listeners(probe: FailedProbe, port: int, evidence: Evidence) -> list[Listen
     of_others: set[int] = set()
     for spec in (*items(pod, "spec", "initContainers"), *items(pod, "spec", "containers")):
         if spec["name"] != container.name:
-            of_others |= _declared_ports(spec) - {port}
+            of_others |= port_numbers(spec) - {port}
     return [listener for listener in listeners if listener["port"] not in of_others]
-
-
-def _declared_ports(container: Object) -> set[int]:
-    return {port["containerPort"] for port in items(container, "ports")}

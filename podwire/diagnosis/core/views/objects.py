@@ -259,6 +259,11 @@ def containers_of(pod: Object) -> list[Object]:
     return [*items(pod, "spec", "containers"), *items(pod, "spec", "initContainers")]
 
 
+def port_numbers(container: Object) -> set[int]:
+    """Return the ports that a container declares, of any protocol."""
+    return {port["containerPort"] for port in items(container, "ports")}
+
+
 def container_ports(pod: Object) -> list[Object]:
     """Return the ports that a pod's containers and sidecars declare."""
     return [dict(port) for port in hostports.container_ports(pod.get("spec") or {})]
