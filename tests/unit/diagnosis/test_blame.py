@@ -344,21 +344,23 @@ def test_a_pod_that_was_deleted_before_the_service_existed_is_not_restored() -> 
         )
 
 
-def test_the_text_omits_an_undo_that_is_the_remedy_or_too_long() -> None:
+def test_the_text_omits_a_long_undo_and_all_if_the_remedy_has_one() -> None:
     undos = ("kubectl a", "kubectl b", "x" * 200)
     changes = tuple(
         Change(0, "object", "T", f"c{i}", undo=u, age_s=65) for i, u in enumerate(undos)
     )
-    finding = replace(UNKNOWN, remedy=Remedy("Undo", "kubectl a"), changes=changes)
+    undoing = replace(UNKNOWN, remedy=Remedy("Undo", "kubectl a"), changes=changes)
+    assert change_lines(undoing) == [f"Change: 65s ago, c{i}" for i in range(3)]
+    finding = replace(UNKNOWN, changes=changes)
     assert change_lines(finding) == [
         "Change: 65s ago, c0",
+        "        undo: kubectl a",
         "Change: 65s ago, c1",
         "        undo: kubectl b",
         "Change: 65s ago, c2",
         "        all changes and undos: podwire changes -v",
     ]
-    assert change_lines(replace(finding, changes=changes[:1])) == ["Change: 65s ago, c0"]
-    assert fitted_change_lines(finding, 5) == change_lines(finding)
+    assert fitted_change_lines(finding, 6) == change_lines(finding)
     assert fitted_change_lines(finding, 2) == [
         "Change: 65s ago, c0",
         "Change: 65s ago, c1 (more: podwire changes -v)",

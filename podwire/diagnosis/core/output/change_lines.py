@@ -28,12 +28,16 @@ def fitted_change_lines(finding: Finding, limit: int) -> list[str]:
 
 
 def change_lines(finding: Finding) -> list[str]:
-    """Return a line for each of the newest changes, and one for an undo that is not the remedy."""
+    """Return a line for each of the newest changes, and one for its undo.
+
+    If the remedy undoes some of them, the others are not to blame, and get no undo either.
+    """
     lines = []
+    is_cause_known = any(remedy_in(finding).runs(change.undo) for change in finding.changes)
     is_abridged = len(finding.changes) > MAX_CHANGES_SHOWN
     for change in finding.changes[:MAX_CHANGES_SHOWN]:
         lines.append(f"{_LABEL}{human_duration(change.age_s)} ago, {change.summary}")
-        if not change.undo or remedy_in(finding).runs(change.undo):
+        if is_cause_known or not change.undo:
             continue
         if len(change.undo) > MAX_UNDO_CHARACTERS:
             is_abridged = True
