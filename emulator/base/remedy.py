@@ -89,8 +89,6 @@ class Remedy(str):
         """Return this remedy with another way to repair the fault, after those that it has."""
         if not self.commands:
             return fallback.with_advice(f"{self.advice}; or {fallback.advice}")
-        if not self.commands:
-            return fallback.with_advice(f"{self.advice}; or {fallback.advice}")
         last = self.fallback.with_fallback(fallback) if self.fallback else fallback
         return self._with(self.advice, self.commands, last)
 

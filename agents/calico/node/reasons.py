@@ -14,7 +14,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from functools import cache, cached_property
+from functools import cache, cached_property, partial
 from typing import TYPE_CHECKING, Final
 
 from podwire.agents.bird.core.routes.update_receiver import OWN_AS_IN_PATH
@@ -292,8 +292,9 @@ class Counterfactuals:
         repair = trials.best(self._repairs(resources, _OF_ROUTING, nodes, works), is_last_resort)
         after = self._replica(scene, resources, repair)
 
-        def accepting() -> Repair:
-            return _accepting(loss, resources, lambda x: works(x) and not breaks_traffic(x))
+        accepting = partial(
+            _accepting, loss, resources, lambda each: works(each) and not breaks_traffic(each)
+        )
 
         if not repair or after is None:
             if reason := _felix_variable(scene, resources, check, loss):

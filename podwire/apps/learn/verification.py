@@ -127,7 +127,7 @@ async def _reject_part(lesson: Lesson, part: PartialSolution, _: object) -> None
         if not unmet(await exercise.check()):
             raise PodwireError(
                 f"solution: all checks pass without {' and '.join(part.omitted)}; add a check that "
-                "needs it, or give it a step of its own with 'optional: REASON'"
+                "needs it, or make it a separate step with 'optional: REASON'"
             )
 
 

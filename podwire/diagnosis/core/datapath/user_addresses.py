@@ -11,7 +11,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.journal.machine_changes import all_removals
-from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.services.addresses import is_within, services_at
 from podwire.diagnosis.core.views.places import machine_with, places
 from podwire.emulator.net.addr import parse_address
@@ -80,7 +79,7 @@ def is_of_cluster(address: str, evidence: Evidence) -> bool:
     if parse_address(address) in evidence.topology.by_address:
         return True
     return any(
-        e.devices_with(address) and address not in added_addresses(e) for e in places(evidence)
+        e.devices_with(address) and address not in e.added_addresses for e in places(evidence)
     )
 
 
@@ -91,7 +90,7 @@ def is_added(address: str, evidence: Evidence) -> bool:
 
 def _hosts_of(address: str, evidence: Evidence) -> set[str]:
     """Return the machines on which a user has added an address, even if it is gone now."""
-    hosts = {place.node for place in places(evidence) if address in added_addresses(place)}
+    hosts = {place.node for place in places(evidence) if address in place.added_addresses}
     for made in all_removals(evidence):
         effect = made.effect
         if effect["kind"] == "address" and effect["subject"].partition("/")[0] == address:

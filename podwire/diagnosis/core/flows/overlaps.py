@@ -22,7 +22,6 @@ from podwire.diagnosis.core.datapath.user_addresses import is_added, is_of_clust
 from podwire.diagnosis.core.journal.machine_changes import made_in
 from podwire.diagnosis.core.model.finding import Removal
 from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED, reported
-from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.views.places import (
     is_router,
     place_at,
@@ -282,7 +281,7 @@ def _leads_to_users_link(place: NetworkNamespace, route: Route, evidence: Eviden
     if any(_is_in(ip_network(route["via"]), ip_network(e["found"], strict=False)) for e in added):
         return True
     gateway = place_with(evidence, route["via"])
-    return gateway is not None and bool(added_addresses(gateway))
+    return gateway is not None and bool(gateway.added_addresses)
 
 
 def _is_users_device(place: NetworkNamespace, name: str) -> bool:
@@ -292,7 +291,7 @@ def _is_users_device(place: NetworkNamespace, name: str) -> bool:
         return False
     addresses = {each.partition("/")[0] for each in device["addresses"]}
     addresses = {each for each in addresses if not ip_network(each).is_link_local}
-    return addresses <= {*added_addresses(place)} and (bool(addresses) or device["kind"] != "veth")
+    return addresses <= {*place.added_addresses} and (bool(addresses) or device["kind"] != "veth")
 
 
 def _ranges(evidence: Evidence) -> dict[Network, str]:
@@ -301,7 +300,7 @@ def _ranges(evidence: Evidence) -> dict[Network, str]:
     for pool in evidence.all("IPPool.crd.projectcalico.org"):
         named.append((pool.get("spec", {}).get("cidr", ""), "the IP pool"))
     for place in places(evidence):
-        added = added_addresses(place)
+        added = place.added_addresses
         for nic in (each for each in place.state["devices"] if each["kind"] == "underlay"):
             own = (each for each in nic["addresses"] if each.partition("/")[0] not in added)
             named += [(each, "the machines' subnet") for each in own]

@@ -27,7 +27,6 @@ from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.model.finding import Removal, remedy_in, removing
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.packets.journey import with_port
-from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.services.addresses import is_within
 from podwire.diagnosis.core.views.places import (
     deletion_commands,
@@ -84,11 +83,11 @@ def _users_flows(machines: set[str], evidence: Evidence) -> Iterator[Flow]:
     one_pod_each = {pod.node: pod for pod in ends.pods}.values()
     clients = [*ends.nodes, *ends.outside, *one_pod_each]
     clients.sort(key=lambda client: client.node not in machines)
-    owners = [place for place in places(evidence) if added_addresses(place)]
+    owners = [place for place in places(evidence) if place.added_addresses]
     for place in sorted(owners, key=lambda place: place.node not in machines):
         local = [client for client in clients if client.node == place.node]
         others = [client for client in clients if client.node != place.node]
-        for address in added_addresses(place):
+        for address in place.added_addresses:
             if is_of_cluster(address, evidence):
                 continue
             remote = [e for e in others if _may_use(e.node, address, evidence)][:MAX_CLIENTS]

@@ -139,13 +139,6 @@ def _has_rightful_owner(deviation: Mismatch, evidence: Evidence) -> bool:
     for place in places(evidence):
         for device in place.devices_with(address):
             is_resolved = device["kind"] == "underlay" or not place.is_machine
-            if is_resolved and address not in added_addresses(place):
+            if is_resolved and address not in place.added_addresses:
                 return True
     return False
-
-
-def added_addresses(place: NetworkNamespace) -> list[str]:
-    """Return the addresses that a user has added to a namespace, without their lengths."""
-    deviations = place.state["deviations"]
-    added = (each["found"] for each in deviations if each["kind"] == "foreign-address")
-    return [each.partition("/")[0] for each in added]

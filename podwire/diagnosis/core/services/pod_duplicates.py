@@ -14,7 +14,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, Removal, removing
-from podwire.diagnosis.core.routing.deletions import added_addresses
 from podwire.diagnosis.core.views.objects import label, listed, machine_of
 from podwire.diagnosis.core.views.places import NetworkNamespace, places
 from podwire.emulator.base.commands import Command
@@ -84,7 +83,7 @@ def shared_with_devices(evidence: Evidence) -> dict[str, Finding]:
         for device in machine.state["devices"]:
             for address in (each.partition("/")[0] for each in device["addresses"]):
                 owners = [each for each in holders.get(address, ()) if each.is_assigned]
-                if not owners or address in added_addresses(machine):
+                if not owners or address in machine.added_addresses:
                     continue
                 findings[address] = owners[0].place.finding(
                     FindingKind.DUPLICATE_ADDRESS,

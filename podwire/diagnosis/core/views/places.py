@@ -62,6 +62,12 @@ class NetworkNamespace:
                 return device
         return None
 
+    @property
+    def added_addresses(self) -> list[str]:
+        """The addresses that a user has added, without their lengths."""
+        added = (each for each in self.state["deviations"] if each["kind"] == "foreign-address")
+        return [each["found"].partition("/")[0] for each in added]
+
     def devices_with(self, ip: str) -> list[Device]:
         """Return the devices that have an address."""
         return [device for device in self.state["devices"] if ip in _addresses_on(device)]

@@ -17,9 +17,9 @@ from podwire.emulator.kube.client.resource import (
     REPLICATIONCONTROLLERS,
     SERVICES,
 )
+from podwire.emulator.userland.shell.commands.kubectl.core.documents import without_managed_fields
 from podwire.emulator.userland.shell.commands.kubectl.core.output import (
     render_document,
-    without_managed_fields,
 )
 from podwire.emulator.userland.shell.commands.kubectl.verbs.debugging.logs import print_log
 from podwire.emulator.userland.shell.commands.kubectl.verbs.table import OUTPUT, SELECTING, Verb
