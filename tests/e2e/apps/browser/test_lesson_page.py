@@ -554,6 +554,12 @@ async def test_a_phone_shows_the_prompt_and_scrolls_the_terminal_by_touch(
     assert key["bottom"] <= await page.evaluate(f"{root}.clientHeight")
     assert await page.evaluate(f"scrollY === 0 && {root}.scrollWidth === {root}.clientWidth")
 
+    await page.use_width(390, 340)  # with an on-screen keyboard
+    is_fitted = f"{box % '.xterm-screen'}.bottom <= {box % '.touch-keys'}.top"
+    await page.until(f"{is_fitted} && {box % '.touch-keys'}.bottom <= 340")
+    await page.use_width(390, 720)
+    await page.until(f"{box % '.xterm-screen'}.height === {screen['height']}")
+
     top = screen["top"] + 10
     await touch(page, 200, top, top + 50, top + 100)
     await page.until(f"{SCREEN}.includes('line-190') && !{SCREEN}.includes('line-199')")
