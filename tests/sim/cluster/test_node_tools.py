@@ -81,6 +81,7 @@ async def test_the_commands_of_upstream_manuals_work(podwire_cluster: Cluster) -
         "kubectl cluster-info dump | grep -m 1 cluster-cidr | tr -d ' '": (
             '"podwire.dev/cluster-cidr":"10.2.0.0/16"'
         ),
+        "nc -z node-0 ssh 2>&1 | grep -c 'name of a service'": "1\n",
         "ip route get 1": "1.0.0.0 via ",
         "ip addr show dev if1": "1: lo: ",
         "ip route show dev if2": "default via ",

@@ -9,6 +9,7 @@ from typing import Final
 
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.net.addr import MAX_PORT, address_or_none, join_host_port
+from podwire.emulator.userland.shell.commands.net.socket_list import service_names
 from podwire.emulator.userland.shell.context import (
     READ_BYTES,
     Command,
@@ -76,6 +77,8 @@ async def nc(ctx: ShellContext, argv: list[str]) -> int:
         return await _serve(ctx, options, args.operands)
     if "k" in args:
         raise OptionError("must use -l with -k")
+    if len(args.operands) == 2 and args.operands[1] in service_names(ctx).values():
+        raise not_emulated("the name of a service instead of its port")
     if len(args.operands) < 2 or not args.operands[1][:1].isdigit():
         ctx.err(COMMAND.usage)
         return 1
