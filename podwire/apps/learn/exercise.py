@@ -91,9 +91,10 @@ class Exercise:
         self._rng = rng
         self._api = api
         self.persistence = Persistence(lesson, machines, api)
-        # The findings that the fault has caused; ``prepare`` sets them.  A learner's other
-        # problems, such as a crashing test pod, do not keep the lesson unsolved.
-        self.fault_findings: list[str] = []
+        # The objects and machines in which ``diagnose`` finds the fault; ``prepare`` sets them.
+        # Any finding there counts, because a new one can hide the fault's.  A learner's problems
+        # elsewhere, such as a crashing test pod, do not keep the lesson unsolved.
+        self.fault_places: list[str] = []
 
     @property
     def machines(self) -> Machines:
@@ -116,12 +117,12 @@ class Exercise:
             raise PodwireError(f"the checks must pass after the setup: {describe(results)}")
         report("Breaking the cluster")
         is_diagnosed = not self.lesson.fault_remains
-        earlier = await self._findings() if is_diagnosed else set[str]()
+        earlier = await self._faulty_places() if is_diagnosed else set[str]()
         await self.perform(self.lesson.fault)
         if not unmet(await self._until(CONVERGENCE_S, solved=False, rounds=1)):
             raise PodwireError("fault: all checks still pass; add a check that the fault breaks")
         if is_diagnosed:
-            self.fault_findings = sorted(await self._findings() - earlier)
+            self.fault_places = sorted(await self._faulty_places() - earlier)
 
     async def check(self, settle_s: float = 0) -> list[Result]:
         """Run the checks; a repair has ``settle_s``, or else the lesson's time, to take effect."""
@@ -137,17 +138,17 @@ class Exercise:
     async def _rest_of_fault(self) -> str:
         """Return why the fault does not count as gone, without giving its cause away."""
         try:
-            if self.fault_findings and not (await self._findings()).isdisjoint(self.fault_findings):
-                return "podwire diagnose still finds it"
+            if self.fault_places and await self._faulty_places() & {*self.fault_places}:
+                return "podwire diagnose still finds a problem in its place"
         except _FAILURES as error:
             return f"cannot be tested: {_last_line(str(error))}"
         return ""
 
-    async def _findings(self) -> set[str]:
-        """Return the kind and the subject of each problem that ``diagnose`` finds."""
+    async def _faulty_places(self) -> set[str]:
+        """Return the subject of each problem that ``diagnose`` finds."""
         machines = self._machines
         findings, _ = await settled_findings(self._api, machines.status, machines.transport)
-        return {" ".join((each.kind, *each.subject)) for each in findings if not each.is_note}
+        return {" ".join(each.subject) for each in findings if not each.is_note}
 
     async def review(self, given: dict[str, str]) -> tuple[list[Result], str]:
         """Run the checks; if one fails, also name the ``given`` objects that are gone."""

@@ -7,11 +7,12 @@ either they miss a part of the fault, or the command is not needed, which its st
 from __future__ import annotations
 
 import itertools
+import re
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.apps.learn.lesson import Command
-from podwire.apps.learn.prose.commands import split
+from podwire.apps.learn.prose.commands import is_complete, split
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 # Each subset needs a new cluster, and this many commands have 62.
 MAX_COMBINED_COMMANDS: Final = 6
+_SEPARATOR: Final = re.compile(r";|&&|\s#")
 
 
 class PartialSolution(NamedTuple):
@@ -61,13 +63,25 @@ def _parts_of(solution: Sequence[Step]) -> list[_Part]:
     parts = []
     for step in solution:
         lines = split(step.script) if isinstance(step, Command) else []
-        scripts = [each for each in lines if not each.startswith("#")]
+        scripts = [each for line in lines if not line.startswith("#") for each in _commands(line)]
         if len(scripts) < 2:
             parts.append(_Part(step, step.where))
             continue
         for number, script in enumerate(scripts, 1):
             parts.append(_Part(step, f"command {number} of {step.where}", script))
     return parts
+
+
+def _commands(line: str) -> list[str]:
+    """Divide a line at each ``;`` and ``&&`` outside quotes, compound commands and comments."""
+    commands, start = [], 0
+    for found in _SEPARATOR.finditer(line):
+        if is_complete(command := line[start : found.start()]):
+            if found[0].endswith("#"):
+                break
+            commands.append(command)
+            start = found.end()
+    return [each.strip() for each in (*commands, line[start:]) if each.strip()]
 
 
 def _without(parts: Sequence[_Part], omitted: Collection[_Part]) -> tuple[Step, ...]:

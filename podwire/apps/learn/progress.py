@@ -28,8 +28,8 @@ class Progress:
     objects: dict[str, str] = field(default_factory=dict)
     # The number of completed steps of a walk-through; the hints are those of the next one.
     step: int = 0
-    # See ``Exercise.fault_findings``.
-    findings: list[str] = field(default_factory=list)
+    # See ``Exercise.fault_places``.
+    places: list[str] = field(default_factory=list)
 
     def save(self, cluster: str) -> None:
         """Store it in the directory of ``cluster``."""

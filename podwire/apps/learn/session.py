@@ -54,8 +54,8 @@ def start(cluster: str, lesson: Lesson, name: str, source: str) -> None:
             raise
     try:
         Progress(name, source).save(cluster)
-        objects, findings = asyncio.run(_prepare(cluster, lesson, name))
-        Progress(name, source, is_prepared=True, objects=objects, findings=findings).save(cluster)
+        objects, places = asyncio.run(_prepare(cluster, lesson, name))
+        Progress(name, source, is_prepared=True, objects=objects, places=places).save(cluster)
     except BaseException:
         remove(cluster)
         raise
@@ -69,7 +69,7 @@ def remove(cluster: str) -> None:
 async def check(cluster: str, lesson: Lesson, current: Progress) -> Review:
     """Run ``Attempt.review``, and save the progress."""
     async with _exercise(cluster, lesson) as exercise:
-        exercise.fault_findings = current.findings
+        exercise.fault_places = current.places
         attempt = Attempt(exercise, current.objects, current.step)
         review = await attempt.review()
     if attempt.step != current.step:
@@ -80,14 +80,14 @@ async def check(cluster: str, lesson: Lesson, current: Progress) -> Review:
 
 
 async def _prepare(cluster: str, lesson: Lesson, name: str) -> tuple[dict[str, str], list[str]]:
-    """Break the cluster; return the given objects, and the findings of the fault."""
+    """Break the cluster; return the given objects, and the places of the fault."""
     async with _exercise(cluster, lesson) as exercise:
         attempt = Attempt(exercise)
         try:
             await attempt.prepare()
         except PodwireError as error:
             raise PodwireError(f"{name}: {error}") from None
-        return attempt.given, exercise.fault_findings
+        return attempt.given, exercise.fault_places
 
 
 @contextlib.asynccontextmanager

@@ -7,11 +7,12 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
 import pytest
+import yaml
 
 from podwire.agents.calico.kubecontrollers import policy
 from podwire.agents.calico.node import tunnel
 from podwire.apps.learn import catalog, text, verification
-from podwire.apps.learn.exercise import unmet
+from podwire.apps.learn.exercise import FAULT_IS_GONE, unmet
 from podwire.apps.learn.lesson import parse
 from podwire.apps.learn.partial_solutions import partial_solutions
 from podwire.diagnosis.lasting_findings import settled_findings
@@ -132,13 +133,30 @@ def test_half_a_repair_does_not_solve_a_lesson() -> None:
         *goals, last, problem = text.outcome(await exercise.check(), exercise.lesson).splitlines()
         assert {each.split()[0] for each in goals} == {"ok"}
         assert last == "FAIL  No part of the fault is left."
-        assert problem.strip() == "podwire diagnose still finds it"
+        assert problem.strip() == "podwire diagnose still finds a problem in its place"
         # The learner's own mistake is not the lesson's fault.
         await perform(exercise, delete("--dport 100:442"), {"kubectl": "run typo --image=ngnix"})
         assert not unmet(await exercise.check())
-        assert await exercise._findings()
+        assert await exercise._faulty_places()
 
     on_broken_cluster(catalog.read_source("bgp"), scenario)
+
+
+def test_another_mistake_in_the_same_object_does_not_hide_the_fault() -> None:
+    def patch(spec: str) -> dict[str, str]:
+        return {"kubectl": f"""patch service web --type=merge -p '{{"spec":{spec}}}'"""}
+
+    lesson = yaml.safe_load(catalog.read_source("services"))
+    check = {"goal": "x", "node": "node-0", "run": "test ! -e /tmp/broken"}
+    wrong_port = patch('{"ports":[{"port":80,"targetPort":8080}]}')
+    lesson["fault"] = [wrong_port, {"node": "node-0", "run": "touch /tmp/broken"}]
+
+    async def scenario(exercise: Exercise) -> None:
+        wrong_selector = patch('{"selector":{"a":"b"}}')
+        await perform(exercise, {"node": "node-0", "run": "rm /tmp/broken"}, wrong_selector)
+        assert [each.check for each in unmet(await exercise.check())] == [FAULT_IS_GONE]
+
+    on_broken_cluster(yaml.safe_dump({**lesson, "checks": [check]}), scenario)
 
 
 def test_a_workaround_counts_only_with_a_reason() -> None:

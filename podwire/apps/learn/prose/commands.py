@@ -21,7 +21,7 @@ class ShownCommand:
     @property
     def is_complete(self) -> bool:
         """Whether a shell runs it without waiting for more lines."""
-        return _is_complete(self.text)
+        return is_complete(self.text)
 
 
 def commands_in(text: str) -> list[ShownCommand]:
@@ -42,13 +42,14 @@ def split(script: str) -> list[str]:
     lines, commands, start = script.split("\n"), [], 0
     while start < len(lines):
         ends = range(start + 1, len(lines) + 1)
-        end = next((each for each in ends if _is_complete("\n".join(lines[start:each]))), start + 1)
+        end = next((each for each in ends if is_complete("\n".join(lines[start:each]))), start + 1)
         commands.append("\n".join(lines[start:end]).strip())
         start = end
     return [command for command in commands if command]
 
 
-def _is_complete(script: str) -> bool:
+def is_complete(script: str) -> bool:
+    """Return whether a shell would not wait for more text."""
     try:
         parse_script(script, more=True)
     except UsageError as error:

@@ -34,6 +34,11 @@ def test_a_command_of_several_lines_is_not_divided() -> None:
     assert subsets_of(run(f"{loop}\ncat <<EOF\nb\nEOF")) == [["cat <<EOF\nb\nEOF"], [loop]]
 
 
+def test_the_commands_of_one_line_count_separately() -> None:
+    assert subsets_of(run("a 'x;y' && b $(c; d);")) == [["b $(c; d)"], ["a 'x;y'"]]
+    assert subsets_of(run("a || { b; c; } # d; e")) == []
+
+
 def test_a_subset_with_all_required_commands_is_not_tried() -> None:
     assert subsets_of(run("a"), run("b", optional="It only waits.")) == [["b"]]
 
