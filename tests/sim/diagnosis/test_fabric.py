@@ -116,6 +116,16 @@ def test_failures_of_a_fabric(tmp_path: Path) -> None:
     run(tmp_path, check, racks=2)
 
 
+def test_a_router_is_not_blamed_for_a_packet_that_a_node_has_sent_on(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster)
+        node = (await cluster.get("pod/w1"))["spec"]["nodeName"]
+        await sh(cluster, node, "ip link del cni0")
+        await only(cluster, "device-mismatch", f"{node} has lost cni0", traced=True)
+
+    run(tmp_path, check, racks=2)
+
+
 def test_static_routes(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster, is_routable=False)

@@ -286,11 +286,11 @@ class _FabricLoss:
 
     def _is_fault_of_sender(self) -> bool:
         """Return whether the sender should not have passed a packet for a pod to the routers."""
-        sender = self._steps[0]["node"]
-        if addresses.is_outside(self._attempt.client, self._evidence):
+        # It is the last machine before them, such as the end of a tunnel that has lost its pods.
+        senders = [step["node"] for step in self._steps if step["node"] not in self._fabric.routers]
+        if not senders or addresses.is_outside(self._attempt.client, self._evidence):
             return True
-        if sender in self._fabric.routers:
-            return True
+        sender = senders[-1]
         state = self._evidence.nodes.get(sender)
         if state is None or state["misconfigurations"]:
             return False
