@@ -25,9 +25,7 @@ from podwire.diagnosis.core.servers.responses import as_failed, is_error
 from podwire.diagnosis.phases.shared import PATIENT_TIMEOUT_S
 from podwire.diagnosis.prober import Prober
 from podwire.diagnosis.targets import Target
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiUnreachableError
-from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.kube.gateway.matching import Request
 from podwire.emulator.kube.gateway.tracing import Decision, follow
 
@@ -309,31 +307,21 @@ async def receiver_of(prober: Prober, connect: Exchange) -> Client:
     address, _ = connect.receiver
     for pod in await prober.targets.pods_at(address):
         if not pod["spec"].get("hostNetwork") and not is_finished(pod):
-            return Client(
-                label=name_of(pod),
-                node=prober.targets.machine(pod["spec"]["nodeName"]),
-                ip=address,
-                pod=name_of(pod),
-                namespace=namespace_of(pod),
-                addresses=pod_ips(pod),
-            )
+            return Client.of_pod(pod, prober.targets.machine(pod["spec"]["nodeName"]), address)
     delivery = arrival(connect.steps)
     node = delivery["node"] if delivery else ""
     machine = node or prober.sender.client.node
     return Client(node, machine, address, addresses=(address,), is_proxy=True)
 
 
+def _service_destination(name: str, namespace: str) -> Destination:
+    """Return a backend Service without a port, since each of its servers has its own."""
+    return Destination(name, name, 0, "tcp", kind="Service", name=name, namespace=namespace)
+
+
 def _gateway_backend(backend: Backend, proxy: Client, sent: Request | None) -> Target:
     """Return the endpoints of a backend that a proxy can reach, with the request that it sends."""
-    destination = Destination(
-        label=backend.name,
-        host=backend.name,
-        port=0,
-        protocol="tcp",
-        kind="Service",
-        name=backend.name,
-        namespace=backend.namespace,
-    )
+    destination = _service_destination(backend.name, backend.namespace)
     if sent is not None:
         destination = destination._replace(
             host=sent.host, scheme="http", path=sent.target, headers=sent.headers
@@ -397,16 +385,7 @@ async def _ingress_backend(prober: Prober, backend: IngressBackend) -> Target:
     """Return the servers of a controller's upstream, with the request that it sends to them."""
     scheme, host, path = backend["url"]
     name, namespace = await prober.targets.service_of(backend["upstream"])
-    destination = Destination(
-        label=name,
-        host=host,
-        port=0,
-        protocol="tcp",
-        scheme=scheme,
-        path=path,
-        kind="Service",
-        name=name,
-        namespace=namespace,
-    )
+    destination = _service_destination(name, namespace)
+    destination = destination._replace(host=host, scheme=scheme, path=path)
     servers = tuple((address, port) for address, port in backend["servers"])
     return Target(destination, servers=servers)

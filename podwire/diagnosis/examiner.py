@@ -45,8 +45,6 @@ from podwire.diagnosis.core.views.objects import machine_of, punctuated
 from podwire.diagnosis.phases.requests import Requests
 from podwire.diagnosis.phases.shared import ProbeLog
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.userland.ingress.core.routes import is_controller
 
 if TYPE_CHECKING:
@@ -375,8 +373,7 @@ class Examiner:
         pod = self._evidence.pods_by_address.get(address)
         if pod is None:
             return self._sender.client
-        node = machine_of(pod["spec"]["nodeName"], self._evidence)
-        return Client(name_of(pod), node, address, name_of(pod), namespace_of(pod), pod_ips(pod))
+        return Client.of_pod(pod, machine_of(pod["spec"]["nodeName"], self._evidence), address)
 
     async def _get(
         self, url: Destination, server: Server, client: Client | None = None

@@ -195,7 +195,9 @@ def evidence_of(
 
     ``states`` has each machine's state, or why it does not respond.
     """
-    nodes, silent = _split_states(status, states)
+    states = {**states, **{each["name"]: why_down(each) for each in status.get("stopped", ())}}
+    nodes = {name: state for name, state in states.items() if not isinstance(state, str)}
+    silent = {name: reason for name, reason in states.items() if isinstance(reason, str)}
     slow, healable, hosts = {}, set(), {}
     for component in (status["controlplane"], status["etcd"], *machines_of(status)):
         name = component["name"]
@@ -254,22 +256,6 @@ def _stopped_owners(status: ClusterStatus) -> dict[str, str]:
         for address in filter(None, (node.get("ip"), node.get("ip6"))):
             owners[address] = node["name"]
     return owners
-
-
-def _split_states(
-    status: ClusterStatus, states: Mapping[str, NodeState | str]
-) -> tuple[dict[str, NodeState], dict[str, str]]:
-    """Return the states of the machines that respond, and the reasons for the silent ones."""
-    all_states = dict(states)
-    for component in status.get("stopped", ()):
-        all_states[component["name"]] = why_down(component)
-    nodes, silent = {}, {}
-    for name, state in all_states.items():
-        if isinstance(state, str):
-            silent[name] = state
-        else:
-            nodes[name] = state
-    return nodes, silent
 
 
 def versions_of(status: ClusterStatus) -> tuple[int, ...]:

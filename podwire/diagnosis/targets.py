@@ -19,6 +19,7 @@ Without a lookup, it uses the primary family of the Service or the cluster.
 
 from __future__ import annotations
 
+from itertools import chain
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.agents.controllers.shared.core.backends import is_headless
@@ -113,15 +114,8 @@ class Targets(Directory):
                 f"FROM: {name!r} is neither a node nor a pod in namespace {namespace!r}"
                 f"{laptop_hint(name)}"
             )
-        addresses = pod_ips(pod)
-        return Client(
-            label=name,
-            node=self.machine(pod["spec"].get("nodeName") or ""),
-            ip=addresses[0] if addresses else "",
-            pod=name,
-            namespace=namespace,
-            addresses=addresses,
-        )
+        node = self.machine(pod["spec"].get("nodeName") or "")
+        return Client.of_pod(pod, node, ip=next(iter(pod_ips(pod)), ""))
 
     async def target(self, label: str, *, udp: bool) -> Target:
         """Return the target; without addresses and a kind, nothing in the API matches it."""
@@ -208,7 +202,7 @@ class Targets(Directory):
             note = ""
             if wanted.scheme or (service and wanted.port):
                 note = f"this is pod {name}; clients cannot reach it by that name"
-            destination = _standing_for(wanted, "Pod", name, namespace)
+            destination = wanted.standing_for("Pod", name, namespace)
             return Target(destination, self._addresses([pod]), note=note)
         if service is None:
             return None
@@ -228,7 +222,7 @@ class Targets(Directory):
             # The diagnosis then explains why one of the pods has no address.
             if not self._addresses(pods):
                 kind, name = PODS, name_of(pods[0])
-        return Target(_standing_for(wanted, kind.kind, name, namespace), self._addresses(pods))
+        return Target(wanted.standing_for(kind.kind, name, namespace), self._addresses(pods))
 
     async def _existing(self, kind: Resource, reference: str) -> Object:
         """Return the object ``KIND/NAME``, or raise UsageError."""
@@ -239,10 +233,7 @@ class Targets(Directory):
 
     def _addresses(self, pods: Sequence[Object]) -> tuple[str, ...]:
         """Return the pods' addresses of this IP version."""
-        addresses: list[str] = []
-        for pod in pods:
-            addresses += pod_ips(pod)
-        return only(addresses, self.version)
+        return only(chain.from_iterable(map(pod_ips, pods)), self.version)
 
     async def _service(
         self, wanted: Destination, service: Object, name: str, namespace: str, aliases: int = 0
@@ -252,7 +243,7 @@ class Targets(Directory):
         ``aliases`` is the number of ExternalName Services that have led to this one.
         """
         spec = service["spec"]
-        destination = _standing_for(wanted, "Service", name, namespace)
+        destination = wanted.standing_for("Service", name, namespace)
         if spec.get("type") == "ExternalName":
             addresses = await self._alias_addresses(wanted, spec["externalName"], aliases)
             return Target(destination, addresses, name=name)
@@ -284,7 +275,7 @@ class Targets(Directory):
     async def _routing(self, wanted: Destination, kind: Resource) -> Target:
         """Return the addresses and the URLs of an Ingress, a Gateway or a route."""
         obj = await self._existing(kind, wanted.host)
-        wanted = _standing_for(wanted, kind.kind, name_of(obj), self._namespace)
+        wanted = wanted.standing_for(kind.kind, name_of(obj), self._namespace)
         wanted = wanted._replace(protocol="tcp")
         if kind == INGRESSES:
             plan = Plan(tuple(external_addresses(obj)), tuple(requests_for(obj, wanted.port)))
@@ -301,7 +292,7 @@ class Targets(Directory):
         )
         ingress = ingress_for((await self._api.list(INGRESSES)).items, url.host, url.path)
         if ingress and (gateway_plan is None or gateway_plan.reason):
-            url = _standing_for(url, "Ingress", name_of(ingress), namespace_of(ingress))
+            url = url.standing_for("Ingress", name_of(ingress), namespace_of(ingress))
             return self._planned(url, Plan(tuple(external_addresses(ingress))))
         if gateway_plan is None:
             return None
@@ -367,8 +358,3 @@ def _protocol(port: int, *, udp: bool) -> Protocol:
     if not port:
         return "icmp"
     return "udp" if udp else "tcp"
-
-
-def _standing_for(wanted: Destination, kind: str, name: str, namespace: str) -> Destination:
-    """Return the destination, marked as standing for a Kubernetes object."""
-    return wanted._replace(kind=kind, name=name, namespace=namespace)

@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.backends import receiver_of
 from podwire.diagnosis.core.calls import server_calls
-from podwire.diagnosis.core.model.attempt import Destination
+from podwire.diagnosis.core.model.attempt import Destination, first_failed
 from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.packets.exchanges import arrival, requested
 from podwire.diagnosis.core.packets.journey import with_port
@@ -126,12 +126,12 @@ def _explains(onward: Attempt, suspect: Suspect, served: Served) -> bool:
     """Return whether probes confirm a failure of a call, and one that the server has noticed."""
     if onward.lookup is not None:
         return bool(onward.lookup.error)
-    failures = [exchange for exchange in onward.exchanges if exchange.failed]
-    if not failures:
+    failure = first_failed(onward.exchanges)
+    if failure is None:
         return False
     # The watch sees a reset, but no ICMP error.
-    reasons = [step["reason"] for step in failures[0].steps]
-    is_icmp_error = server_calls.ends_with_icmp_error(failures[0].result, reasons)
+    reasons = [step["reason"] for step in failure.steps]
+    is_icmp_error = server_calls.ends_with_icmp_error(failure.result, reasons)
     return is_icmp_error or not server_calls.is_overtaken(suspect, served)
 
 
@@ -153,16 +153,8 @@ async def _targets_of(prober: Prober, server: Client, suspect: Suspect) -> list[
 async def _target_at(prober: Prober, call: ServerCall, *, with_request: bool) -> Target:
     """Return the address and port of a call, with the Service or pod that they belong to."""
     address, port = call["address"], call["port"]
-    kind, name, namespace = await prober.targets.owner_of(address)
-    destination = Destination(
-        label=with_port(address, port),
-        host=address,
-        port=port,
-        protocol=call["protocol"],
-        kind=kind,
-        name=name,
-        namespace=namespace,
-    )
+    destination = Destination(with_port(address, port), address, port, call["protocol"])
+    destination = destination.standing_for(*await prober.targets.owner_of(address))
     if with_request and call["path"]:
         host = call["host"] or address
         destination = destination._replace(scheme="http", host=host, path=call["path"])
@@ -191,6 +183,7 @@ async def _with_partial_failure(prober: Prober, attempt: Attempt) -> Attempt:
     if server is None or not await server.has_called():
         return attempt
     _, served = await server.repeat(idle_s=0.0, timeout_s=QUICK_TIMEOUT_S)
+    others = tuple(each for each in attempt.exchanges if each.purpose != "request")
     onward = []
     for call in server_calls.connections_of(served)[:MAX_CALLS]:
         # Only the responses of several endpoints can be compared.
@@ -198,7 +191,7 @@ async def _with_partial_failure(prober: Prober, attempt: Attempt) -> Attempt:
         target = await _target_at(prober, call, with_request=endpoints.total > 1)
         probed, probes = await _attempt(prober, server.client, call, target)
         failed = await server.first_rejection() if _has_odd_endpoint(probed) else None
-        if _loses_large_packets(probed):
+        if first_failed(probed.made_for("full-size")):
             failed = failed or await server.first_large_failure()
             prober.notes.append(
                 f"full-size packets between {server.client.label} and {target.destination.label} "
@@ -206,7 +199,6 @@ async def _with_partial_failure(prober: Prober, attempt: Attempt) -> Attempt:
             )
         if failed:
             prober.probes += [failed, *probes]
-            others = tuple(each for each in attempt.exchanges if each.purpose != "request")
             exchanges = (*others, failed.exchange)
             return replace(attempt, exchanges=exchanges, backend=probed, share=probed.share)
         onward.append(probed)
@@ -216,7 +208,6 @@ async def _with_partial_failure(prober: Prober, attempt: Attempt) -> Attempt:
         working = tuple(each for each in onward if not each.share)
         return replace(attempt, onward=working)
     prober.probes.append(failed)
-    others = tuple(exchange for exchange in attempt.exchanges if exchange.purpose != "request")
     return replace(attempt, exchanges=(*others, failed.exchange), share=share)
 
 
@@ -224,10 +215,6 @@ def _has_odd_endpoint(attempt: Attempt) -> bool:
     """Return whether some endpoints, but not all, respond with a status of the class 4xx."""
     requests = attempt.made_for("request")
     return any(request.failed and request.http_status // 100 == 4 for request in requests)
-
-
-def _loses_large_packets(attempt: Attempt) -> bool:
-    return any(exchange.failed for exchange in attempt.made_for("full-size"))
 
 
 class _Repetition(NamedTuple):

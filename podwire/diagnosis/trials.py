@@ -16,9 +16,7 @@ from podwire.diagnosis.core.datapath.suspects import lost_flows, trials_for
 from podwire.diagnosis.core.flows import removal_trials
 from podwire.diagnosis.core.flows.overlaps import narrowed
 from podwire.diagnosis.core.flows.walked_paths import (
-    failures_of,
     known_results,
-    worth_recording,
 )
 from podwire.diagnosis.core.model.attempt import Effect, Failure
 from podwire.diagnosis.core.model.finding import removal_of
@@ -141,10 +139,7 @@ async def _results(
 ) -> dict[Flow, Failure | None]:
     """Return None for each flow that works, and a failure for each one that is known to fail."""
     paths = await walker.paths_of(flows)
-    failed = [path for path in paths if path.has_failed]
-    of_lost = [path for path in failed if path.flow in lost]
-    recorded = await walker.follow(worth_recording(of_lost), records=True)
-    detailed = failures_of(of_lost, recorded, walker.routers)
+    detailed = await walker.failures_among([path for path in paths if path.flow in lost])
     # A path whose end is unknown must not count as a repaired one.
     shares: dict[Flow, float] = defaultdict(float)
     for path in paths:

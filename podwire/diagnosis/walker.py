@@ -76,9 +76,7 @@ async def walk(
         paths = await _try_to_clear(walker, [flow for flow in flows if flow not in shared], cleared)
         if shared:
             paths += await _covering_paths(walker, Cover(shared), cleared)
-        failed = [path for path in paths if path.has_failed]
-        recorded = await walker.follow(worth_recording(failed), records=True)
-    failures = failures_of(failed, recorded, walker.routers)
+        failures = await walker.failures_among(paths)
     return [failures[flow] for flow in flows if flow in failures], walker.errors
 
 
@@ -99,10 +97,8 @@ async def walk_one(
         walker = Walker(status, transport, stack)
         walker.errors.update(silent)
         paths = await walker.paths_of([flow])
-        failed = [path for path in paths if path.has_failed]
-        recorded = await walker.follow(worth_recording(failed), records=True)
+        failure = (await walker.failures_among(paths)).get(flow)
     is_complete = all(path.works or path.has_failed for path in paths)
-    failure = failures_of(failed, recorded, walker.routers).get(flow)
     return Walked(failure, is_complete, walker.absent)
 
 
@@ -255,6 +251,12 @@ class Walker:
             batch = flows[start : start + MAX_FLOWS]
             paths += await self.follow([Path(flow) for flow in batch])
         return paths
+
+    async def failures_among(self, paths: Sequence[Path]) -> dict[Flow, Failure]:
+        """Repeat some of the failed paths with steps, and return the failures of their flows."""
+        failed = [path for path in paths if path.has_failed]
+        recorded = await self.follow(worth_recording(failed), records=True)
+        return failures_of(failed, recorded, self.routers)
 
     async def follow(self, paths: list[Path], *, records: bool = False) -> list[Path]:
         """Follow the paths to their ends, and return the same list.

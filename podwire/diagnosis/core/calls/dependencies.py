@@ -36,7 +36,7 @@ from podwire.diagnosis.core.services.activity import (
     may_listen,
 )
 from podwire.diagnosis.core.services.addresses import services_at
-from podwire.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
+from podwire.diagnosis.core.services.pods import PASSING, is_ready, why_not_ready
 from podwire.diagnosis.core.views.objects import (
     kubectl,
     label,
@@ -74,8 +74,6 @@ _OF_READY_PODS: Final = (FindingKind.NO_LISTENER, FindingKind.FLAPPING)
 _OF_ENDPOINTS: Final = (FindingKind.TARGET_PORT, FindingKind.ENDPOINT_CLOSED, FindingKind.SYMPTOM)
 _PUBLISH: Final = "set publishNotReadyAddresses in the Service"
 _HEDGE: Final = "fails too, which may or may not be the reason"
-# The causes that end by themselves.
-PASSING: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
 
 
 class Link(NamedTuple):

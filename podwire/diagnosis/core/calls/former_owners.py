@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.diagnosis.core.history.periods import time_span
 from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.diagnosis.core.services.addresses import (
+    frontend_keys,
     frontend_of,
     is_unused,
     node_at,
@@ -23,7 +24,7 @@ from podwire.diagnosis.core.views.objects import (
     listed,
     ports_of,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.changes.records import key_of
 from podwire.emulator.kube.changes.undo import described, differences_of
 from podwire.emulator.kube.client.meta import created_at
@@ -50,7 +51,7 @@ def former_owner(value: str | int, evidence: Evidence) -> FormerOwner | None:
         before = change["before"]
         if before is None or key_of(before)[:2] != ("", "Service") or not _takes(change, value):
             continue
-        if value not in _values_of(_today(before, evidence)):
+        if value not in frontend_keys(_today(before, evidence) or {}):
             return FormerOwner(before, change)
     return None
 
@@ -59,20 +60,10 @@ def _today(service: Object, evidence: Evidence) -> Object | None:
     return evidence.get("Service", name_of(service), namespace_of(service))
 
 
-def _values_of(service: Object | None) -> list[str | int]:
-    """Return the addresses and node ports of a Service."""
-    if service is None:
-        return []
-    values = [dig(service, "spec", "clusterIP"), *items(service, "spec", "clusterIPs")]
-    values += external_addresses(service)
-    values += [port.get("nodePort") for port in ports_of(service)]
-    return [value for value in values if value]
-
-
 def _takes(change: ObjectChange, value: str | int) -> bool:
     """Return whether a change of a Service can have taken an address or a node port from it."""
-    if value in _values_of(change["before"]):
-        return value not in _values_of(change["after"])
+    if value in frontend_keys(change["before"] or {}):
+        return value not in frontend_keys(change["after"] or {})
     if value not in change["held"]:
         return False
     if change["after"] is None:

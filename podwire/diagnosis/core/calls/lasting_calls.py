@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.calls.dependencies import PASSING, Link, described, report_of
+from podwire.diagnosis.core.calls.dependencies import Link, described, report_of
 from podwire.diagnosis.core.dns.server import dns_service
 from podwire.diagnosis.core.model.finding import (
     Depth,
@@ -21,6 +21,7 @@ from podwire.diagnosis.core.model.finding import (
 )
 from podwire.diagnosis.core.services.activity import activity_of, is_self_check, persists
 from podwire.diagnosis.core.services.containers import container_statuses
+from podwire.diagnosis.core.services.pods import PASSING
 from podwire.diagnosis.core.views.objects import (
     label,
     listed,

@@ -33,8 +33,7 @@ from podwire.diagnosis.core.views.objects import (
     protocol_of,
 )
 from podwire.diagnosis.core.views.resolvers import query_protocol, resolver_of
-from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
-from podwire.emulator.kube.client.meta import pod_ips
+from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.net.addr import join_host_port, parse_address
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
@@ -70,10 +69,8 @@ def flow_after_lookup(attempt: Attempt, evidence: Evidence) -> Flow | None:
     service = name.find(evidence) if name else None
     if service is None or is_headless(service):
         return None
-    addresses, ports = (
-        only(items(service, "spec", "clusterIPs"), evidence.version),
-        ports_of(service),
-    )
+    addresses = only(items(service, "spec", "clusterIPs"), evidence.version)
+    ports = ports_of(service)
     if not addresses or list(map(protocol_of, ports)) != ["tcp"]:
         return None
     return Flow(client.node, client.ip, addresses[0], ports[0]["port"], "tcp", full_size=False)
@@ -121,8 +118,8 @@ def _outside_cluster(attempt: Attempt, evidence: Evidence) -> Finding | None:
 
 
 def _client(pod: Object, evidence: Evidence) -> Client:
-    node, addresses = machine_of(pod["spec"]["nodeName"], evidence), pod_ips(pod)
-    return Client(label(pod), node, "", name_of(pod), namespace_of(pod), addresses)
+    node = machine_of(pod["spec"]["nodeName"], evidence)
+    return Client.of_pod(pod, node, ip="")._replace(label=label(pod))
 
 
 def _lookup(call: FailedCall, pod: Object, evidence: Evidence) -> Lookup:

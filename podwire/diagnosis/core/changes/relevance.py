@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Subject
 from podwire.diagnosis.core.services.addresses import is_unused, is_within
-from podwire.diagnosis.core.views.objects import SERVICE_NAME
+from podwire.diagnosis.core.views.objects import SERVICE_NAME, subject
 from podwire.diagnosis.core.views.selectors import WITH_PODS, pod_labels
 from podwire.emulator.kube.apimachinery.labels import from_label_selector, service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
@@ -55,11 +55,6 @@ _RULE_PREFIX: Final = re.compile(r"^(?:-A \S+ )?(?:! -s \S+ )?-[sd] ([\da-f.:]+/
 _BY_ADDRESS: Final = ("route", "neighbour")
 _WORD: Final = re.compile(r"[\w./-]+")
 _RESOLVER_FILES: Final = ("/etc/hosts", "/etc/resolv.conf")
-
-
-def subject_of(obj: Object) -> Subject:
-    """Return an object of the journal as the subject of a finding."""
-    return Subject(obj["kind"], name_of(obj), namespace_of(obj))
 
 
 def touches(change: ObjectChange, scope: Scope, evidence: Evidence) -> bool:
@@ -144,9 +139,9 @@ def has_released_an_address(change: ObjectChange, scope: Scope, evidence: Eviden
 
 def _is_on_path(obj: Object, scope: Scope) -> bool:
     kind = obj["kind"]
-    if subject_of(obj) in scope.subjects or (kind == "Node" and scope.needs_scheduler):
+    if subject(kind, obj) in scope.subjects or (kind == "Node" and scope.needs_scheduler):
         return True
-    with_group = subject_of(obj)._replace(kind=f"{kind}.{key_of(obj).group}")
+    with_group = subject(f"{kind}.{key_of(obj).group}", obj)
     if kind == "Gateway" and with_group in scope.subjects:
         return True
     if kind in WITH_PODS:

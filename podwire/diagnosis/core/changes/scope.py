@@ -12,12 +12,13 @@ from podwire.diagnosis.core.views.objects import (
     external_addresses,
     machine_of,
     selected_pods,
+    selected_workloads,
     subject,
 )
 from podwire.diagnosis.core.views.places import place_with
 from podwire.diagnosis.core.views.pod_sources import workload_of
-from podwire.diagnosis.core.views.selectors import WORKLOADS, selected
-from podwire.emulator.kube.apimachinery.objects import dig, items, namespace_of
+from podwire.diagnosis.core.views.selectors import WORKLOADS
+from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -169,12 +170,8 @@ def _add_service(scope: Scope, service: Object, evidence: Evidence) -> None:
     scope.subjects.add(subject("Service", service))
     for pod in selected_pods(service, evidence)[:MAX_PODS_PER_SERVICE]:
         _add_pod(scope, pod, evidence)
-    if labels := service["spec"].get("selector"):
-        for kind in WORKLOADS:
-            for workload in selected(
-                kind, namespace_of(service), {"matchLabels": labels}, evidence
-            ):
-                scope.subjects.add(subject(kind, workload))
+    for kind, workload in selected_workloads(service, evidence):
+        scope.subjects.add(subject(kind, workload))
 
 
 def _add_pod(scope: Scope, pod: Object, evidence: Evidence) -> None:
@@ -198,12 +195,8 @@ def references_of(pod: Object | None, namespace: str) -> Iterator[Subject]:
     """Yield the objects that a pod, or the template of one, names in its spec."""
     spec = dig(pod, "spec") or {}
     yield Subject("ServiceAccount", spec.get("serviceAccountName", "default"), namespace)
-    for value in (
-        *items(spec, "volumes"),
-        *items(spec, "containers"),
-        *items(spec, "initContainers"),
-    ):
-        yield from _references_in(value, namespace)
+    for key in ("volumes", "containers", "initContainers"):
+        yield from _references_in(spec.get(key), namespace)
 
 
 def _references_in(value: object, namespace: str) -> Iterator[Subject]:

@@ -7,8 +7,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.changes.relevance import subject_of
 from podwire.diagnosis.core.changes.scope import sources_of
+from podwire.diagnosis.core.journal.undoing import changed_subject
 from podwire.diagnosis.core.model.finding import FindingKind
 from podwire.diagnosis.core.services.pods import is_ready
 from podwire.diagnosis.core.views.pod_sources import workload_of
@@ -16,7 +16,6 @@ from podwire.diagnosis.core.views.selectors import WORKLOADS
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import name_of
 from podwire.emulator.kube.changes.commands import needs_new_object
-from podwire.emulator.kube.changes.records import object_of
 from podwire.emulator.kube.changes.undo import differences_of
 from podwire.emulator.kube.client.meta import labels_of, parse_time
 
@@ -26,7 +25,6 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.changes.scope import Scope
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.diagnosis.core.model.finding import Finding, Subject
-    from podwire.emulator.kube.changes.differences import Difference
     from podwire.emulator.kube.changes.undo import Undo
 
 # The reasons of the events of a pod that cannot run, and how long its kubelet may be silent.
@@ -69,10 +67,10 @@ def affected_pods(undo: Undo, finding: Finding, scope: Scope, evidence: Evidence
     if before and after and needs_new_object(before, after):
         return []  # the earlier object may have had only the name in common
     # Without a trial, it is unknown which of several such fields is wrong.
-    suspects = [part for part in differences_of(undo.change) if _is_in(fields, part)]
+    suspects = [part for part in differences_of(undo.change) if set(fields) & set(part.path)]
     if after and (not suspects or any(part not in undo.differences for part in suspects)):
         return []
-    changed = subject_of(object_of(undo.change))
+    changed = changed_subject(undo)
     pods = [pod for pod in scope.pods if _is_subject(pod, finding, scope)]
     if changed.kind == "Node":
         return pods if finding.kind == FindingKind.POD_UNSCHEDULABLE else []
@@ -92,10 +90,6 @@ def _was_failing(workload: Subject, undo: Undo, evidence: Evidence) -> bool:
         if event.get("reason") in _FAILURES and first < changed_at < last + _BACKOFF_S:
             return True
     return False
-
-
-def _is_in(fields: Sequence[str], difference: Difference) -> bool:
-    return any(key in fields for key in difference.path)
 
 
 def _is_subject(pod: Object, finding: Finding, scope: Scope) -> bool:

@@ -15,11 +15,12 @@ from podwire.diagnosis.core.services.sockets import is_closed, serves
 from podwire.diagnosis.core.views.objects import (
     endpoints_of,
     ports_of,
+    protocol_of,
     selected_pods,
+    selected_workloads,
     subject,
 )
-from podwire.diagnosis.core.views.selectors import WORKLOADS, selected
-from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.client.meta import is_deleting
 
 if TYPE_CHECKING:
@@ -49,8 +50,7 @@ def leads_to_servers(
 
 def _has_servers(service: Object, port: Object, today: Evidence, evidence: Evidence) -> bool:
     """Return whether all endpoints of a port listen; a restored workload will add some."""
-    labels = service["spec"].get("selector")
-    if not labels:
+    if not service["spec"].get("selector"):
         return _has_manual_servers(service, port, evidence)
     pods = selected_pods(service, evidence)
     pods = [pod for pod in pods if not is_finished(pod) and not is_deleting(pod)]
@@ -59,18 +59,16 @@ def _has_servers(service: Object, port: Object, today: Evidence, evidence: Evide
     if pods:
         # Only a pod that the undo creates again has no status.
         return any("status" not in pod for pod in pods)
-    for kind in WORKLOADS:
-        for workload in selected(kind, namespace_of(service), {"matchLabels": labels}, evidence):
-            is_restored = workload["spec"] != dig(today.get(*subject(kind, workload)), "spec")
-            if is_restored and workload["spec"].get("replicas") != 0:
-                return True
+    for kind, workload in selected_workloads(service, evidence):
+        is_restored = workload["spec"] != dig(today.get(*subject(kind, workload)), "spec")
+        if is_restored and workload["spec"].get("replicas") != 0:
+            return True
     return False
 
 
 def _has_manual_servers(service: Object, port: Object, evidence: Evidence) -> bool:
     endpoints = endpoints_of(service, port, evidence)
-    protocol = port.get("protocol", "TCP").lower()
     for ip, number, *_ in endpoints:
-        if is_unused(ip, evidence) or is_closed(ip, number, protocol, evidence):
+        if is_unused(ip, evidence) or is_closed(ip, number, protocol_of(port), evidence):
             return False
     return bool(endpoints)

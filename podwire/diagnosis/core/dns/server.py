@@ -28,7 +28,7 @@ from podwire.diagnosis.core.packets.step_texts import duration
 from podwire.diagnosis.core.reasons import finding_of
 from podwire.diagnosis.core.services.addresses import services_at
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
-from podwire.diagnosis.core.services.pods import TRANSIENT, is_ready, why_not_ready
+from podwire.diagnosis.core.services.pods import PASSING, TRANSIENT, is_ready, why_not_ready
 from podwire.diagnosis.core.services.sockets import is_closed
 from podwire.diagnosis.core.views.objects import (
     about_service,
@@ -67,8 +67,6 @@ _FORBIDDEN: Final = re.compile(
 )
 _COREFILE_ERROR: Final = re.compile(r"Error during parsing|^plugin/\w+: |Corefile:\d+|loop: Loop")
 _NO_UPSTREAM: Final = re.compile(r"plugin/forward: no (valid upstream addresses|nameservers) found")
-# A healthy cluster has these findings too, for a moment.
-_NOT_REPORTED: Final = (*TRANSIENT, FindingKind.ENDPOINTS_STALE)
 
 
 def dns_service(evidence: Evidence) -> Object | None:
@@ -129,7 +127,8 @@ def injected_fault(evidence: Evidence) -> Finding | None:
 
 def why_down(service: Object, evidence: Evidence) -> Finding | None:
     """Return the reason why no pod serves a DNS Service; None if one does."""
-    port = _query_port(service)
+    ports = (each for each in ports_of(service) if protocol_of(each) == "udp")
+    port = next((each for each in ports if each["port"] == PORT), None)
     if port is None:
         cause = f"The queries of pods find no UDP port {PORT} in Service {label(service)}"
         no_port = about_service(FindingKind.SERVICE_PORT, service, cause, "Add the port")
@@ -152,14 +151,6 @@ def why_down(service: Object, evidence: Evidence) -> Finding | None:
     wrong_pods = about_service(FindingKind.SELECTOR_MISMATCH, service, cause, remedy="")
     # If the selector is unchanged, these are the right pods, and their reviews have the reason.
     return with_changed_field(wrong_pods, evidence)
-
-
-def _query_port(service: Object) -> Object | None:
-    """Return the port of a Service that receives queries over UDP."""
-    for port in ports_of(service):
-        if port["port"] == PORT and protocol_of(port) == "udp":
-            return port
-    return None
 
 
 def _root_cause(failure: Finding, service: Object, evidence: Evidence) -> Finding:
@@ -294,7 +285,7 @@ def check_server(evidence: Evidence) -> Iterator[Finding]:
         yield fault
     # The replicas usually fail for the same reason, so one finding is enough.
     for finding in _replica_problems(service, evidence):
-        if finding is not None and finding.kind not in _NOT_REPORTED:
+        if finding is not None and finding.kind not in PASSING:
             yield finding
             return
 

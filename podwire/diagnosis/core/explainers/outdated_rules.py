@@ -15,12 +15,13 @@ from typing import TYPE_CHECKING
 from podwire.agents import networks
 from podwire.diagnosis.core.model.finding import FindingKind, causing, with_effect
 from podwire.diagnosis.core.obstacles.survey import obstacles, why_stale
-from podwire.diagnosis.core.packets.journey import ROOT
+from podwire.diagnosis.core.packets.journey import ROOT, place_of
 from podwire.diagnosis.core.policies.drops import dropped_flow
 from podwire.diagnosis.core.policies.evaluation import is_allowed
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.services.traffic import proxy_node
 from podwire.diagnosis.core.views.objects import endpoints_of, label
+from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.net.faults import KUBE_PROXY
 from podwire.emulator.net.steps import RuleOwner
@@ -78,19 +79,14 @@ def _symptom_of_outdated_rules(
 
 def _lacks_proxy_rules(node: str, evidence: Evidence) -> bool:
     """Return whether a node's kernel lacks something that its kube-proxy wants."""
-    state = evidence.nodes.get(node)
-    if state is None:
-        return False
-    return any(mismatch["daemon"] == KUBE_PROXY for mismatch in state["mismatches"])
+    mismatches = items(evidence.nodes.get(node), "mismatches")
+    return any(mismatch["daemon"] == KUBE_PROXY for mismatch in mismatches)
 
 
 def _request_steps_on(node: str, exchange: Exchange) -> list[Step]:
     """Return the steps of a request in a node's own network namespace."""
-    steps = []
-    for step in exchange.steps:
-        if step["node"] == node and step["netns"] == ROOT and step["direction"] == "request":
-            steps.append(step)
-    return steps
+    on_node = (step for step in exchange.steps if place_of(step) == (node, ROOT))
+    return [step for step in on_node if step["direction"] == "request"]
 
 
 def _has_passed(steps: list[Step]) -> bool:

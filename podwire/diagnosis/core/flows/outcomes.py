@@ -39,7 +39,7 @@ from podwire.diagnosis.core.routing.added_addresses import has_unroutable_peers
 from podwire.diagnosis.core.routing.relevance import worded_as_note
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.services.standby import has_only_local_clients
-from podwire.diagnosis.core.views.objects import label
+from podwire.diagnosis.core.views.objects import label, subject
 from podwire.diagnosis.core.views.places import machine_with
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.remedy import Remedy
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from podwire.diagnosis.core.model.attempt import Exchange, Failure, Flow
-    from podwire.diagnosis.core.model.evidence import Evidence, Object
+    from podwire.diagnosis.core.model.evidence import Evidence
 
 # The different failures that are explained; each can take a few milliseconds.
 MAX_LOSSES: Final = 48
@@ -132,18 +132,13 @@ def attempt_of(failure: Failure, exchange: Exchange, evidence: Evidence) -> Atte
         client = client._replace(label=label(pod), pod=name_of(pod), namespace=namespace_of(pod))
     target = Destination(with_port(flow.address, flow.port), flow.address, flow.port, flow.protocol)
     if frontend := frontend_of(exchange, evidence):
-        target = _standing_for(target, "Service", frontend.service)
+        target = target.standing_for(*subject("Service", frontend.service))
     elif server := evidence.pods_by_address.get(flow.address):
-        target = _standing_for(target, "Pod", server)
+        target = target.standing_for(*subject("Pod", server))
     attempt = Attempt(client, target, exchanges=(exchange,), share=failure.share)
     if name := server_of(flow, evidence):
         return replace(attempt, server=name, cut_off_nodes=(flow.node,))
     return attempt
-
-
-def _standing_for(target: Destination, kind: str, obj: Object) -> Destination:
-    """Return the destination, marked as standing for a Kubernetes object."""
-    return target._replace(kind=kind, name=name_of(obj), namespace=namespace_of(obj))
 
 
 def with_outcomes(lost: Iterable[Attempt], evidence: Evidence) -> list[Finding]:

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.datapath.user_addresses import is_added, is_of_cluster
 from podwire.diagnosis.core.journal.machine_changes import made_in
+from podwire.diagnosis.core.model.families import DEFAULT_ROUTES
 from podwire.diagnosis.core.model.finding import Removal
 from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED, reported
 from podwire.diagnosis.core.views.places import (
@@ -41,7 +42,6 @@ Network = IPv4Network | IPv6Network
 
 # For one route, rule or address; more would not be a readable command.
 MAX_EXCEPTIONS: Final = 8
-_EVERYWHERE: Final = {4: "0.0.0.0/0", 6: "::/0"}
 # What an ip rule without a table does to packets.
 _NO_ROUTE: Final[Route] = {
     "dst": "",
@@ -146,7 +146,7 @@ def _of_rule(
     place: NetworkNamespace, preference: int, words: Sequence[str], evidence: Evidence
 ) -> Overlap | None:
     options = dict(pairwise(words))
-    everywhere = _EVERYWHERE[place.version]
+    everywhere = DEFAULT_ROUTES[place.version]
     selected = ip_network(everywhere if "not" in words else options.get("to", everywhere))
     main = _table(place, "main")
     if "lookup" in options:
@@ -322,7 +322,7 @@ def _ranges(evidence: Evidence) -> dict[Network, str]:
 def _matching_routes(place: NetworkNamespace, words: Sequence[str]) -> list[Route]:
     """Return the routes that the arguments of ``ip route del`` select."""
     options = dict(reversed([*pairwise(words)]))
-    prefixes = {_EVERYWHERE[place.version] if word == "default" else word for word in words[:2]}
+    prefixes = {DEFAULT_ROUTES[place.version] if word == "default" else word for word in words[:2]}
     prefixes |= {f"{word}/{32 if place.version == 4 else 128}" for word in words[:2]}
     return [
         each

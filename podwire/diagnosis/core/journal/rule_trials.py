@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.packets.journey import journey_of, outermost_header
 from podwire.emulator.host.control.node_changes import DroppedPacket
+from podwire.emulator.kube.apimachinery.objects import items
 from podwire.emulator.net.steps import RuleOwner
 
 if TYPE_CHECKING:
@@ -42,11 +43,7 @@ def packets_to_try(
             end = journey_of(exchange).end
             if end is None or end["event"] != "drop" or end["rule"] is None:
                 continue
-            if end["rule"]["owner"] == RuleOwner.USER and _has_changes(end["node"], evidence):
+            changes = items(evidence.nodes.get(end["node"]), "history", "changes")
+            if end["rule"]["owner"] == RuleOwner.USER and changes:
                 found.setdefault(end["node"], {})[packet_of(end)] = None
     return {name: list(packets)[:MAX_PACKETS] for name, packets in found.items()}
-
-
-def _has_changes(name: str, evidence: Evidence) -> bool:
-    node = evidence.nodes.get(name)
-    return node is not None and node["history"] is not None and bool(node["history"]["changes"])

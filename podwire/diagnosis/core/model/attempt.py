@@ -14,6 +14,8 @@ from enum import IntEnum
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple
 
 from podwire.diagnosis.core.model.families import only
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
+from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.net.topology import NIC
 
 if TYPE_CHECKING:
@@ -21,6 +23,7 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.dns_review import DnsReview
     from podwire.emulator.host.control.node_messages import Step
+    from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.gateway.tracing import Decision
 
 Protocol = Literal["tcp", "udp", "icmp"]
@@ -47,6 +50,11 @@ class Client(NamedTuple):
     # Whether a machine stands for a proxy that runs in its network namespace.
     is_proxy: bool = False
 
+    @classmethod
+    def of_pod(cls, pod: Object, node: str, ip: str) -> Client:
+        """Return a pod on the machine ``node`` that sends from ``ip``."""
+        return cls(name_of(pod), node, ip, name_of(pod), namespace_of(pod), pod_ips(pod))
+
     def of_version(self, version: int) -> Client:
         """Return the client with its address of an IP version, which may be ""."""
         addresses = only(self.addresses or (self.ip,), version)
@@ -70,6 +78,10 @@ class Destination(NamedTuple):
     name: str = ""
     namespace: str = ""
     headers: tuple[tuple[str, str], ...] = ()
+
+    def standing_for(self, kind: str, name: str, namespace: str) -> Destination:
+        """Return the destination, marked as standing for a Kubernetes object."""
+        return self._replace(kind=kind, name=name, namespace=namespace)
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,6 +9,7 @@ from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Su
 from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
 from podwire.diagnosis.core.reasons import with_commands
 from podwire.diagnosis.core.routing.installation import lack_of, other_manifests
+from podwire.diagnosis.core.services.containers import container_statuses
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.client.meta import controller_of
@@ -99,9 +100,7 @@ def _stalled_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str
 
 def _cannot_start(pod: Object) -> bool:
     """A pod that ran before its node got another network keeps the phase Running."""
-    lists = ("initContainerStatuses", "containerStatuses")
-    containers = (each for name in lists for each in items(pod, "status", name))
-    reasons = (dig(each, "state", "waiting", "reason") for each in containers)
+    reasons = (dig(each, "state", "waiting", "reason") for each in container_statuses(pod))
     return dig(pod, "status", "phase") == "Pending" or "CreateContainerConfigError" in reasons
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.diagnosis.core.model.evidence import has_lost_sandbox
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
 from podwire.diagnosis.core.model.obstacle import (
@@ -115,18 +116,14 @@ def _claimed_subnets(claims: Mapping[str, Iterable[Prefix]]) -> set[Prefix]:
     return set[Prefix]().union(*claims.values())
 
 
-def _is_finished(pod: Object) -> bool:
-    return dig(pod, "status", "phase") in ("Succeeded", "Failed")
-
-
 def _holds_address(pod: Object) -> bool:
-    return bool(dig(pod, "status", "podIP")) and not _is_finished(pod) and not has_lost_sandbox(pod)
+    return bool(dig(pod, "status", "podIP")) and not is_finished(pod) and not has_lost_sandbox(pod)
 
 
 def _needs_address(pod: Object) -> bool:
     if dig(pod, "spec", "hostNetwork") or dig(pod, "metadata", "deletionTimestamp"):
         return False
-    return not _is_finished(pod) and not _holds_address(pod)
+    return not is_finished(pod) and not _holds_address(pod)
 
 
 def remedy_for_waiting(exhausted: ExhaustedRange, pods: Sequence[Object]) -> str:

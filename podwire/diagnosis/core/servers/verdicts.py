@@ -55,12 +55,7 @@ from podwire.emulator.userland.ingress.core.routes import routes_of
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.diagnosis.core.model.attempt import (
-        Attempt,
-        Destination,
-        Exchange,
-        Response,
-    )
+    from podwire.diagnosis.core.model.attempt import Attempt, Destination, Exchange, Response
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.diagnosis.core.servers.alternatives import Alternative
     from podwire.diagnosis.core.servers.handling import Handling, Rule, Upstream
@@ -251,12 +246,12 @@ def _remove_rule(rule: Rule) -> str:
 def _was_recreated(rule: Rule, evidence: Evidence) -> bool:
     """Return whether an object has lost its age, and with it its precedence."""
     return any(
-        change["after"] is None and _is_about(change, rule.kind.partition(".")[0], rule.obj)
-        for change in evidence.object_changes
+        change["after"] is None and _is_about(change, rule) for change in evidence.object_changes
     )
 
 
-def _is_about(change: ObjectChange, kind: str, obj: Object) -> bool:
+def _is_about(change: ObjectChange, rule: Rule) -> bool:
+    kind, obj = rule.kind.partition(".")[0], rule.obj
     return key_of(object_of(change))[1:] == (kind, namespace_of(obj), name_of(obj))
 
 
@@ -269,7 +264,7 @@ def _is_superseded(alternative: Alternative, evidence: Evidence) -> bool:
     for change in reversed(evidence.object_changes):
         if undo is not None and change["time"] <= undo.change["time"]:
             return False
-        if undo is None and rule and _is_about(change, rule.kind.partition(".")[0], rule.obj):
+        if undo is None and rule and _is_about(change, rule):
             return False
         if change["before"] is not None and _touches(change, alternative.today, evidence):
             return True
@@ -300,9 +295,8 @@ def _touches(change: ObjectChange, today: Handling, evidence: Evidence) -> bool:
 def _same_but_for_metadata(before: Object, after_change: Object, kind: str) -> bool:
     """Return whether an update leaves all that decides how servers respond."""
     if kind == "Pod":
-        return before["spec"] == after_change["spec"] and pod_labels(before) == pod_labels(
-            after_change
-        )
+        has_same_labels = pod_labels(before) == pod_labels(after_change)
+        return has_same_labels and before["spec"] == after_change["spec"]
     return {**before, "metadata": None} == {**after_change, "metadata": None}
 
 

@@ -19,7 +19,7 @@ from podwire.diagnosis.core.views.objects import (
     protocol_of,
 )
 from podwire.diagnosis.core.views.places import machine_with
-from podwire.emulator.kube.apimachinery.objects import items
+from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.net.addr import Prefix, address_or_none, format_ip
 
 if TYPE_CHECKING:
@@ -78,14 +78,16 @@ def _node_with_loopback(ip: str, evidence: Evidence) -> str:
     return ""
 
 
+def frontend_keys(service: Object) -> set[str | int]:
+    """Return the addresses (strings) and the node ports (numbers) of a Service."""
+    keys = {dig(service, "spec", "clusterIP"), *items(service, "spec", "clusterIPs")}
+    keys.update(external_addresses(service))
+    keys.update(port.get("nodePort") for port in ports_of(service))
+    return keys - {None}
+
+
 def _index_frontends(evidence: Evidence) -> Entries:
-    """Index the Services by their addresses (strings) and their node ports (numbers)."""
-    for service in evidence.all("Service"):
-        keys = {service["spec"].get("clusterIP"), *items(service, "spec", "clusterIPs")}
-        keys.update(external_addresses(service))
-        keys.update(port.get("nodePort") for port in ports_of(service))
-        for key in keys:
-            yield key, service
+    return ((key, service) for service in evidence.all("Service") for key in frontend_keys(service))
 
 
 def services_at(ip: str, evidence: Evidence) -> Sequence[Object]:

@@ -18,7 +18,7 @@ from podwire.diagnosis.core.services.ingress_access import closure
 from podwire.diagnosis.core.services.ingress_backends import backend_mismatch
 from podwire.diagnosis.core.services.ingresses import class_problem
 from podwire.diagnosis.core.services.pods import (
-    TRANSIENT,
+    PASSING,
     is_overdue,
     why_not_ready,
 )
@@ -53,7 +53,6 @@ _IDLE: Final = (
     FindingKind.NO_MATCHING_NODE,
     FindingKind.ROLLOUT_PAUSED,
 )
-_NOT_REPORTED: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
 
 
 def check(evidence: Evidence) -> list[Finding]:
@@ -67,7 +66,7 @@ def check(evidence: Evidence) -> list[Finding]:
     ]
     distinct: dict[tuple[FindingKind, Subject], Finding] = {}
     for finding in problems:
-        if finding.kind in _NOT_REPORTED and not finding.is_note:
+        if finding.kind in PASSING and not finding.is_note:
             continue
         key = (finding.kind, finding.subject)
         # An idle workload can be a note for one Service, and a finding for another.

@@ -31,10 +31,11 @@ from podwire.diagnosis.core.views.objects import (
     label,
     patch,
     selected_pods,
+    selected_workloads,
     subject,
 )
 from podwire.diagnosis.core.views.pod_sources import revision_of, workload_of
-from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels, selected
+from podwire.diagnosis.core.views.selectors import pod_labels
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.labels import (
     format_labels,
@@ -215,15 +216,13 @@ def _distinguishing_label(
     service: Object, odd: Object, evidence: Evidence
 ) -> tuple[str, str] | None:
     """Return a label that the odd pod lacks, and that all other present and future pods have."""
-    owner, namespace = workload_of(odd), namespace_of(service)
+    owner = workload_of(odd)
     kept = [
         own_labels(pod) for pod in selected_pods(service, evidence) if workload_of(pod) != owner
     ]
-    for kind in WORKLOADS:
-        selector = {"matchLabels": service["spec"]["selector"]}
-        for workload in selected(kind, namespace, selector, evidence):
-            if (kind, name_of(workload)) != owner[:2]:
-                kept.append(pod_labels(workload))
+    for kind, workload in selected_workloads(service, evidence):
+        if (kind, name_of(workload)) != owner[:2]:
+            kept.append(pod_labels(workload))
     for key, value in sorted(kept[0].items()):
         if own_labels(odd).get(key) != value and all(each.get(key) == value for each in kept):
             return key, value

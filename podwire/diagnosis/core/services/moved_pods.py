@@ -12,13 +12,19 @@ from typing import TYPE_CHECKING, Final
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import by_undoing, continued
+from podwire.diagnosis.core.model.attempt import first_failed
 from podwire.diagnosis.core.model.finding import FindingKind, as_clause
 from podwire.diagnosis.core.services.addresses import frontend_of
 from podwire.diagnosis.core.services.pods import why_not_ready
 from podwire.diagnosis.core.services.traffic import proxy_node
-from podwire.diagnosis.core.views.objects import endpoints_of, machine_of, selected_pods
+from podwire.diagnosis.core.views.objects import (
+    endpoints_of,
+    machine_of,
+    selected_pods,
+    selected_workloads,
+)
 from podwire.diagnosis.core.views.pod_sources import is_source_of
-from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels, selected
+from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.changes.records import ObjectKey, key_of, object_of
@@ -28,7 +34,7 @@ from podwire.emulator.kube.client.placement import matches_node_affinity, untole
 from podwire.emulator.kube.metallb import kinds
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from podwire.diagnosis.core.model.attempt import Attempt
     from podwire.diagnosis.core.model.evidence import Evidence, Object
@@ -62,7 +68,7 @@ def _of_proxy(
     finding: Finding, attempt: Attempt, service: Object, evidence: Evidence
 ) -> Finding | None:
     """Explain why the node whose kube-proxy has dropped a packet has no endpoint."""
-    failed = next((exchange for exchange in attempt.exchanges if exchange.failed), None)
+    failed = first_failed(attempt.exchanges)
     if failed is None:
         return None
     machine = proxy_node(attempt.client, failed, evidence)
@@ -158,7 +164,7 @@ def _may_have_taken_endpoint(
     if before["kind"] == "Node":
         if after is None or name_of(before) != name_of(node):
             return False
-        sources = _workloads_of(service, evidence)
+        sources = (workload for _, workload in selected_workloads(service, evidence))
         return any(_may_run(each, before) and not _may_run(each, after) for each in sources)
     return _is_selected(before, service) and _may_run(before, node) and _removes_pods(change)
 
@@ -176,14 +182,6 @@ def _may_have_moved_client(
         return False
     serving = {endpoint.node for endpoint in endpoints_of(service, None, evidence)}
     return any(name_of(node) in serving and _may_run(before, node) for node in evidence.all("Node"))
-
-
-def _workloads_of(service: Object, evidence: Evidence) -> Sequence[Object]:
-    selector = {"matchLabels": service["spec"].get("selector") or {}}
-    workloads: list[Object] = []
-    for kind in WORKLOADS if selector["matchLabels"] else ():
-        workloads += selected(kind, namespace_of(service), selector, evidence)
-    return workloads
 
 
 def _removes_pods(change: ObjectChange) -> bool:

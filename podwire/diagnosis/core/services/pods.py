@@ -28,10 +28,11 @@ from podwire.diagnosis.core.views.objects import (
     machine_of,
     subject,
 )
+from podwire.diagnosis.core.views.resolvers import resolver_of
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
-from podwire.emulator.kube.apimachinery.objects import dig, is_true, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, is_true, items
 from podwire.emulator.kube.client.meta import created_at, is_deleting, key_of, parse_time
 from podwire.emulator.net.faults import ProcessFault
 
@@ -42,6 +43,8 @@ if TYPE_CHECKING:
 TRANSIENT: Final = frozenset(
     (FindingKind.POD_STARTING, FindingKind.POD_TERMINATING, FindingKind.POD_FINISHED)
 )
+# The causes that end by themselves, those of Services too.
+PASSING: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
 # The defaults of a probe.
 _DEFAULT_FAILURE_THRESHOLD: Final = 3
 _DEFAULT_PERIOD_S: Final = 10
@@ -70,7 +73,7 @@ def why_not_ready(pod: Object, evidence: Evidence) -> Finding | None:
         or _injected_fault(pod, evidence)
         or _container_problem(pod, evidence)
         or _setup_problem(pod, node, evidence)
-        or _running_hook(pod, node, evidence)
+        or _running_hook(pod, evidence)
         or _closed_readiness_gate(pod)
         or _still_starting(pod)
     )
@@ -289,7 +292,7 @@ def _sandbox_failure(pod: Object, node: str, message: str) -> PodProblem:
     )
 
 
-def _running_hook(pod: Object, node: str, evidence: Evidence) -> PodProblem | None:
+def _running_hook(pod: Object, evidence: Evidence) -> PodProblem | None:
     """Explain a pod that waits for the postStart hook of a container.
 
     The kubelet starts containers in order, and updates the status only after all their hooks.  The
@@ -303,18 +306,11 @@ def _running_hook(pod: Object, node: str, evidence: Evidence) -> PodProblem | No
         if spec["name"] in waiting and activity_of(pod, spec["name"], evidence) is None
     )
     spec: Object = next(pending, {})
-    if not dig(spec, "lifecycle", "postStart") or not _has_started_container(pod, node, evidence):
+    # A pod has a resolver once its node has started one of its containers.
+    if not dig(spec, "lifecycle", "postStart") or resolver_of(pod, evidence) is None:
         return None
     predicate = f"is waiting for its container {spec['name']} to complete its postStart hook"
     return _still_starting(pod)._replace(predicate=predicate)
-
-
-def _has_started_container(pod: Object, node: str, evidence: Evidence) -> bool:
-    """Return whether the node has started a container of a pod, which then has a resolver."""
-    return any(
-        resolver["namespace"] == namespace_of(pod) and name_of(pod) in resolver["pods"]
-        for resolver in items(evidence.nodes.get(node), "resolvers")
-    )
 
 
 def _closed_readiness_gate(pod: Object) -> PodProblem | None:

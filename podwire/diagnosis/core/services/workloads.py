@@ -10,12 +10,11 @@ from podwire.diagnosis.core.views.objects import (
     kubectl,
     label,
     last_warning,
+    selected_workloads,
     subject,
 )
-from podwire.diagnosis.core.views.selectors import WORKLOADS, selected
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import quoted
-from podwire.emulator.kube.apimachinery.objects import namespace_of
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence, Object
@@ -27,17 +26,15 @@ def why_no_pods(service: Object, evidence: Evidence) -> Finding | None:
     Call it only if the Service has a selector and no pods.  It returns None if no workload would
     create such pods.
     """
-    selector = {"matchLabels": service["spec"]["selector"]}
     scaled_to_zero = None
-    for kind in WORKLOADS:
-        for workload in selected(kind, namespace_of(service), selector, evidence):
-            if _has_current_pods(workload):
-                continue  # somebody has changed their labels
-            finding = _why_workload_is_empty(kind, workload, evidence)
-            if finding.kind != FindingKind.SCALED_TO_ZERO:
-                return finding
-            # This is often an old version, so another workload's problem comes first.
-            scaled_to_zero = scaled_to_zero or finding
+    for kind, workload in selected_workloads(service, evidence):
+        if _has_current_pods(workload):
+            continue  # somebody has changed their labels
+        finding = _why_workload_is_empty(kind, workload, evidence)
+        if finding.kind != FindingKind.SCALED_TO_ZERO:
+            return finding
+        # This is often an old version, so another workload's problem comes first.
+        scaled_to_zero = scaled_to_zero or finding
     return scaled_to_zero
 
 

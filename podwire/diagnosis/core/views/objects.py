@@ -12,7 +12,12 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject, remedy_in
-from podwire.diagnosis.core.views.selectors import ANY_NAMESPACE, MAX_CANDIDATES, selected
+from podwire.diagnosis.core.views.selectors import (
+    ANY_NAMESPACE,
+    MAX_CANDIDATES,
+    WORKLOADS,
+    selected,
+)
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.text import phrases
 from podwire.emulator.base.text.typos import similar, spellings
@@ -24,7 +29,7 @@ from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.diagnosis.core.model.evidence import Entries, Evidence, Object
 
@@ -234,6 +239,15 @@ def selected_pods(service: Object, evidence: Evidence) -> list[Object]:
     if not labels:
         return []
     return list(selected("Pod", namespace_of(service), {"matchLabels": labels}, evidence))
+
+
+def selected_workloads(service: Object, evidence: Evidence) -> Iterator[tuple[str, Object]]:
+    """Yield the workloads whose pods a Service would select, each after its kind."""
+    if labels := service["spec"].get("selector"):
+        selector = {"matchLabels": labels}
+        for kind in WORKLOADS:
+            for workload in selected(kind, namespace_of(service), selector, evidence):
+                yield kind, workload
 
 
 def external_addresses(service: Object) -> list[str]:
