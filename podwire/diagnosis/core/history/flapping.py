@@ -132,14 +132,19 @@ def _all_flaps(evidence: Evidence) -> list[Finding]:
             add(flap, _lapse_finding(thing).cause)
             if thing.subject.kind == "Pod":
                 pods.add(thing.subject)
-    conversations = by_conversation(reversed(losses_of(evidence)))
-    for losses in conversations[:MAX_CONVERSATIONS]:
-        if flap := flap_behind(losses[::-1], evidence):
+    for losses in _conversations(evidence):
+        if flap := flap_behind(losses, evidence):
             is_own_cause = flap.depth is Depth.SERVICE
-            add(flap, "" if is_own_cause else f"{_what_fails(losses[::-1], evidence)}.")
+            add(flap, "" if is_own_cause else f"{_what_fails(losses, evidence)}.")
     reported = list(flaps.values())
     reported += _without_effect(reported, evidence)
     return [*reported, *_second_lapses(pods, evidence), *_of_injected_faults(evidence)]
+
+
+def _conversations(evidence: Evidence) -> list[list[Loss]]:
+    """Return the losses of the conversations that are explained, each oldest first."""
+    newest_first = by_conversation(reversed(losses_of(evidence)))
+    return [losses[::-1] for losses in newest_first[:MAX_CONVERSATIONS]]
 
 
 def _second_lapses(flapping: Container[Subject], evidence: Evidence) -> list[Finding]:
@@ -149,19 +154,16 @@ def _second_lapses(flapping: Container[Subject], evidence: Evidence) -> list[Fin
         is_other_pod = thing.subject.kind == "Pod" and thing.subject not in flapping
         if is_other_pod and _will_recur(thing.periods, evidence, at_least=2):
             cause = f"{thing.name} has {thing.participle} {how_often(thing.periods)}; {thing.why}."
-            note = replace(_lapse_finding(thing), cause=cause, problem="", is_note=True)
-            notes.setdefault(thing.subject, note)
+            notes.setdefault(thing.subject, _lapse_note(thing, cause))
     # Clients also notice a failure that began before the pod was first ready, which is no lapse.
-    for newest_first in by_conversation(reversed(losses_of(evidence)))[:MAX_CONVERSATIONS]:
-        losses = newest_first[::-1]
+    for losses in _conversations(evidence):
         if not _will_recur(outages_of(losses), evidence, at_least=2):
             continue
         for thing in lapses_behind(losses, evidence):
             if thing.subject.kind == "Pod" and thing.subject not in flapping:
                 last = f"in the last one, {as_clause(thing.name)} had {thing.participle}"
                 cause = f"{_what_fails(losses, evidence)}; {last}: {thing.why}."
-                note = replace(_lapse_finding(thing), cause=cause, problem="", is_note=True)
-                notes.setdefault(thing.subject, note)
+                notes.setdefault(thing.subject, _lapse_note(thing, cause))
     for thing in lapsing_things(evidence):
         if thing.subject not in flapping and (unrecorded := _unrecorded_outage(thing, evidence)):
             notes.setdefault(thing.subject, unrecorded)
@@ -175,14 +177,9 @@ def _of_injected_faults(evidence: Evidence) -> list[Finding]:
         is_injected = thing.periods[-1].began_s >= injection_s - OVERLAP_MARGIN_S
         if thing.peer and is_injected and is_flapping(thing.periods):
             cause = f"{thing.name} has {thing.participle} {how_often(thing.periods)}"
-            note = replace(
-                _lapse_finding(thing),
-                cause=f"{cause}, while faults were injected.",
-                problem="",
-                remedy="Stop whatever injects the faults, unless they are intended.",
-                is_note=True,
-            )
-            return [note]
+            note = _lapse_note(thing, f"{cause}, while faults were injected.")
+            remedy = "Stop whatever injects the faults, unless they are intended."
+            return [replace(note, remedy=remedy)]
     return []
 
 
@@ -262,13 +259,16 @@ def _unrecorded_outage(thing: Lapsing, evidence: Evidence) -> Finding | None:
         return None
     if not any(pod in selected_pods(service, evidence) for service in evidence.all("Service")):
         return None
-    for newest_first in by_conversation(reversed(losses_of(evidence)))[:MAX_CONVERSATIONS]:
-        if thing in lapses_behind(newest_first[::-1], evidence):
-            return None
+    if any(thing in lapses_behind(losses, evidence) for losses in _conversations(evidence)):
+        return None
     cause = (
         f"{thing.name} had {thing.participle} {time_span(last.began_s)} ago, "
         f"for {time_span(last.began_s - last.ended_s)}; {thing.why}."
     )
+    return _lapse_note(thing, cause)
+
+
+def _lapse_note(thing: Lapsing, cause: str) -> Finding:
     return replace(_lapse_finding(thing), cause=cause, problem="", is_note=True)
 
 
@@ -370,8 +370,7 @@ def _harmful_changes(evidence: Evidence) -> dict[Hashable, Repeated]:
 
     Some failures begin only after a loop's repair, because a daemon has passed the fault on late.
     """
-    conversations = by_conversation(reversed(losses_of(evidence)))[:MAX_CONVERSATIONS]
-    failures = [outages_of(losses) for losses in conversations]
+    failures = [outages_of(losses) for losses in _conversations(evidence)]
     failures += [thing.periods for thing in lapsing_things(evidence)]
 
     def rank(repeated: Repeated) -> tuple[bool, float]:

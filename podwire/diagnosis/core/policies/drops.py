@@ -62,7 +62,6 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.net.steps import MatchedRule
 
-# Begins the remedy that adds a rule to a policy, for traffic that the cluster does not depend on.
 _DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 # By IP version, an address outside the cluster that no rule is written for.
 _STRANGERS: Final = {4: "198.51.100.77", 6: "2001:db8:77::77"}
