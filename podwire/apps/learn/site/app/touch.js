@@ -30,6 +30,9 @@ export function scrollByTouch(screen, terminal) {
   screen.addEventListener("pointerdown", (event) => {
     if (isFinger(event)) lastY = event.screenY;
   });
+  // After a quick swipe, Chromium would start an invisible fling, and use the next tap to stop it.
+  const preventFling = (event) => event.touches.length === 1 && event.preventDefault();
+  screen.addEventListener("touchmove", preventFling, { passive: false });
   screen.addEventListener("pointermove", (event) => {
     if (!isFinger(event) || !event.buttons) return;
     const lineHeight = screen.clientHeight / terminal.rows;
