@@ -104,6 +104,7 @@ PRINTING_WORKER = r"""onmessage = ({ data }) => {
 KEEP_OUTPUTS = r"""window.Worker = class extends Worker {
   constructor(...options) {
     super(...options);
+    window.worker = this;
     this.addEventListener("message", ({ data: { type, terminal, data } }) => {
       if (type === "ready") window.outputs = [];
       const text = type === "output" && data.replace(/\x1b\[\d*[AGJ]| \r(?!\n)/g, "");
@@ -169,6 +170,22 @@ async def begin_overlay(page: Page) -> None:
     await until_prompt(page)
     assert "more-" in (await run(page, "k get pods -o wide"))[1]
     await page.click("#terminal-1")
+
+
+async def decline_to_discard_packets(page: Page) -> None:
+    """Cancel each action that would replace the map, whose capture also outlasts a failure."""
+    await page.evaluate(f"void (window.keptMap = {MAP}, window.questions = [])")
+    await page.evaluate("void (window.confirm = (text) => !questions.push(text))")
+    await page.click("#undo")
+    await page.click("#restart")
+    await page.evaluate("location.hash = 'dns'")
+    await page.until("questions.length === 3 && location.hash === '#overlay'")
+    assert await page.evaluate("questions.every((text) => text.includes('captured packets'))")
+    assert await page.evaluate(f"keptMap === {MAP}")
+    await on_map(page, "#capture-state.good")
+    await page.evaluate("void worker.dispatchEvent(new ErrorEvent('error', { message: 'full' }))")
+    await page.shows("The cluster is not running")
+    assert await page.evaluate(f"keptMap === {MAP}")
 
 
 async def finish_overlay(page: Page) -> None:
@@ -326,7 +343,9 @@ async def test_a_learner_solves_reloads_shares_and_hands_in_lessons(
     await until_prompt(page)
     await begin_overlay(page)
     before = await state_of(page)
+    await decline_to_discard_packets(page)
     await page.reload()
+    assert page.confirmations == 1
     await until_replayed(page)
     assert await state_of(page) == before
     await page.click("#terminal-1")

@@ -116,6 +116,8 @@ export async function main() {
     const last = workspace.session;
     const running = last?.task === task.name && !last.isDeleted ? last : null;
     const run = (session) => {
+      const replacesLast = last && session !== last && !last.isDeleted;
+      if (replacesLast && !workspace.agreesToReplaceMap()) return openStored(last);
       display(null, task.title);
       if (session !== running) workspace.open(task.create, session);
       remember(session);

@@ -10,6 +10,8 @@ import { Terminals } from "./terminals.js";
 
 // The browser reads a download's blob soon after the click.
 const DOWNLOAD_MS = 60_000;
+const DISCARD_PACKETS =
+  "Discard the captured packets? To keep them, cancel and press “Save pcapng” on the map.";
 
 function download({ log, task }) {
   const text = `${JSON.stringify(log, null, 1)}\n`;
@@ -98,6 +100,7 @@ export class Workspace {
   constructor(onSessionChange) {
     this.#onSessionChange = onSessionChange;
     const restart = button("restart", "Restart", "Begin again with a new cluster", () => {
+      if (!this.agreesToReplaceMap()) return;
       this.session.restart();
       this.#start();
     });
@@ -119,6 +122,18 @@ export class Workspace {
     document.addEventListener("visibilitychange", () => this.session?.saveEnd());
     addEventListener("pagehide", () => this.session?.saveEnd());
     addEventListener("beforeunload", (event) => this.#isLogFull && event.preventDefault());
+  }
+
+  /**
+   * A new cluster gets a new map, and no log has the old one's packets, so this asks first. Before
+   * the tab closes, the map itself does.
+   */
+  agreesToReplaceMap() {
+    return !this.#hasUnsavedPackets() || confirm(DISCARD_PACKETS);
+  }
+
+  #hasUnsavedPackets() {
+    return Boolean(/** @type {any} */ (this.#map.querySelector("iframe"))?.hasUnsavedPackets?.());
   }
 
   /** Starts a task in place of the current one, and replays its session. */
@@ -195,6 +210,7 @@ export class Workspace {
   }
 
   #undoLast() {
+    if (!this.agreesToReplaceMap()) return;
     if (!this.#canUndo) this.session.undoRestart();
     this.#start(this.#canUndo);
   }
@@ -246,7 +262,7 @@ export class Workspace {
   #showCluster() {
     this.#setState("running");
     this.#terminals.view.reportSize();
-    // The frame's scripts read these two properties.
+    // The frame's scripts read these two properties, and add hasUnsavedPackets().
     const link = { cluster: this.#cluster, hidesCauses: Boolean(this.#task?.hidesCauses) };
     this.#map.replaceChildren(
       Object.assign(h("iframe", { title: "Map", src: "map/index.html" }), link),
@@ -264,7 +280,10 @@ export class Workspace {
       h("p", { class: "notice bad" }, text),
       h("p", {}, advice),
     ];
-    this.#map.replaceChildren(h("div", { class: "loading", role: "alert" }, parts));
+    const failure = h("div", { class: "loading", role: "alert" }, parts);
+    // The map can still save its packets.
+    if (this.#hasUnsavedPackets()) this.#map.prepend(failure);
+    else this.#map.replaceChildren(failure);
   }
 
   #skipMinute() {

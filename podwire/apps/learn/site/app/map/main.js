@@ -4,6 +4,7 @@ import { MapPage } from "./pages/network.js";
 import { collapsePanel } from "./panel.js";
 import { restWithoutInput } from "./resting.js";
 import { h } from "./view/elements.js";
+import { capturing } from "./work.js";
 
 if (frameElement) {
   const page = parent.document.documentElement;
@@ -15,6 +16,7 @@ if (frameElement) {
   removal.signal.addEventListener("abort", () => themes.disconnect());
   addEventListener("pagehide", ({ persisted }) => persisted || removal.abort());
   copyTheme();
+  Object.assign(frameElement, { hasUnsavedPackets: () => capturing.capture.isUnsaved });
   const hidesCauses = Boolean(/** @type {any} */ (frameElement).hidesCauses);
   const map = new MapPage(new AbortController().signal, { fitsPane: true, hidesCauses }).element;
   collapsePanel(map);
