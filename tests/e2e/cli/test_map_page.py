@@ -240,6 +240,7 @@ async def test_the_packets_of_a_link_are_listed_opened_and_saved(
     asked = page.confirmations
     await page.reload()
     assert page.confirmations == asked + 1
+    assert await page.until(f"{found('#packet-filter')}.value") == "dns or http port 80"
     await open_view(page, "#/network?selected=machine/etcd&tab=packets")
     await page.until(found("#capture-state.good"))
 
@@ -626,6 +627,9 @@ async def test_clicks_on_the_map_choose_the_ends_of_a_probe(page: Page, cluster:
     await open_view(page, "#/pods")
     await open_view(page, "#/network?tab=probe")
     await page.shows(f"podwire trace --name {cluster.name} client web:53 --udp")
+    await page.reload()
+    await page.shows(f"podwire trace --name {cluster.name} client web:53 --udp")
+    await page.click("#probe-udp")
 
 
 def traced(cluster: Podwire, *arguments: str) -> Any:

@@ -209,7 +209,9 @@ class ProbePanel {
   #request() {
     const { source, target } = this.#fields;
     const ends = argumentsOf(source.value(), target.value(), currentRoute().query.namespace);
-    return { ...ends, udp: this.#udp.checked, version: Number(this.#family.value) };
+    // The stored family may be that of an earlier cluster, and a hidden menu cannot correct it.
+    const version = this.#family.hidden ? 0 : Number(this.#family.value);
+    return { ...ends, udp: this.#udp.checked, version };
   }
 
   async #submit() {
