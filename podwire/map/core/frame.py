@@ -144,6 +144,7 @@ def _legend(snapshot: Snapshot, view: View) -> list[Json]:
 
 
 def _finding(finding: Finding) -> Json:
+    kind, name, namespace = finding.subject
     return {
         "kind": finding.kind,
         "cause": finding.cause,
@@ -152,6 +153,8 @@ def _finding(finding: Finding) -> Json:
         "diff": list(finding.diff),
         "effects": list(finding.effects[:MAX_EFFECTS]),
         "key": finding_key(finding),
+        # The dashboard also has pages for objects that the map does not draw, such as Deployments.
+        "subject": key(kind.lower(), name, namespace),
     }
 
 

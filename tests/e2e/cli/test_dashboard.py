@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-import contextlib
 import json
 import signal
 import subprocess
@@ -176,15 +174,6 @@ async def test_api_errors_are_shown_next_to_the_action_that_failed(page: Page) -
 ASKS = "!dispatchEvent(new Event('beforeunload', { cancelable: true }))"
 
 
-async def reload_and_agree(page: Page) -> None:
-    """Reload a page that asks whether to leave it."""
-    reloading = asyncio.create_task(page.reload())
-    while not (await asyncio.wait([reloading], timeout=0.05))[0]:
-        with contextlib.suppress(AssertionError):  # while no question is open
-            await page.call("Page.handleJavaScriptDialog", accept=True)
-    await reloading
-
-
 async def test_a_manifest_is_kept_until_its_objects_exist(page: Page, cluster: Podwire) -> None:
     secret = "{apiVersion: v1, kind: Secret, metadata: {name: kept}, stringData: {a: hunter2}}"
     alias = (
@@ -198,7 +187,9 @@ async def test_a_manifest_is_kept_until_its_objects_exist(page: Page, cluster: P
     await page.press("Escape")
     await page.until("!document.querySelector('dialog')")
     await page.go_to_fragment("#/pods")
-    await reload_and_agree(page)
+    asked = page.confirmations
+    await page.reload()
+    assert page.confirmations == asked + 1
     await page.click("button", "Create")
     assert await page.evaluate("document.querySelector('#manifest').value") == manifest
     assert "hunter2" not in await page.evaluate("JSON.stringify(localStorage)")
@@ -238,6 +229,16 @@ async def test_pages_show_what_diagnosis_finds(page: Page, cluster: Podwire) -> 
     await page.click("a", "Show on the map")
     await page.until("location.hash.includes('selected=pod%2Fdefault%2Fwaiting')")
     cluster.kubectl("delete", "service/waiting", "pod/waiting")
+
+    # This finding is about the Deployment itself, which the map does not draw.
+    cluster.kubectl("create", "deployment", "barred", "--image=nginx", "--replicas=0")
+    cluster.kubectl("set", "serviceaccount", "deployment/barred", "gone")
+    cluster.kubectl("scale", "deployment/barred", "--replicas=1")
+    cluster.kubectl("expose", "deployment", "barred", "--port=80")
+    await page.go_to_fragment("#/workloads/deployments/default/barred")
+    await page.until(explains("Deployment barred cannot create pods"))
+    assert not await page.evaluate(explains("Show on the map"))
+    cluster.kubectl("delete", "service/barred", "deployment/barred")
 
 
 async def test_new_pods_appear_and_their_logs_are_followed(page: Page, cluster: Podwire) -> None:

@@ -2,7 +2,7 @@
 
 import { podStatus } from "./pods.js";
 
-/** The key by which the map's frames refer to a pod, a Service or a machine. */
+/** The key by which the map's frames refer to an object or a machine. */
 export const keyOf = (kind, { namespace = "", name }) =>
   [kind, namespace, name].filter(Boolean).join("/");
 
@@ -20,7 +20,7 @@ export function findingsAbout(frame, key, pods) {
   }
   const chosen = (findings = [], level) =>
     findings
-      .filter((each) => each.key && keys.has(each.key))
+      .filter((each) => [each.key, each.subject].some((about) => about && keys.has(about)))
       .map((each) => ({ key: each.key, cause: each.cause, level }));
   return [
     ...chosen(frame.findings, "bad"),

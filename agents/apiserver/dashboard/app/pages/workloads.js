@@ -2,6 +2,7 @@
 
 import { PODS, WORKLOADS, pathOf, pathOfSome } from "../api/kinds.js";
 import { byName } from "../model/labels.js";
+import { keyOf } from "../model/findings.js";
 import { podRow } from "../model/pods.js";
 import { isOwnWorkload, podSelector, troublesOf, workloadRow } from "../model/workloads.js";
 import { counted } from "../model/text.js";
@@ -95,6 +96,7 @@ function workload(kind, namespace, name, signal) {
         Age: since(row.since),
       }),
     trouble: (row) => row.trouble,
+    mapKey: keyOf(kind.kind.toLowerCase(), { namespace, name }),
     podsOf,
     more: (object) => [
       podsOf(object) && h("h2", {}, "Pods"),

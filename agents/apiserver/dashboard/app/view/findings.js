@@ -15,7 +15,7 @@ import { notice } from "./marks.js";
 const WITHOUT_MAP = [403, 404];
 
 /**
- * Follows the findings about the map's `key`, which is "" for an object that the map lacks.
+ * Follows the findings about the object with this `key`.
  *
  * `includePods(path)` adds those about the pods of a collection, in place of the previous one's.
  */
@@ -53,5 +53,5 @@ export function liveFindings(key, signal) {
 
 function explanation({ key, cause, level }) {
   const link = h("a", { href: addressOfView(["network"], { selected: key }) }, "Show on the map");
-  return notice([cause, " ", link], level);
+  return notice(key ? [cause, " ", link] : cause, level);
 }
