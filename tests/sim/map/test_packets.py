@@ -56,6 +56,11 @@ def test_every_offered_interface_is_captured_and_a_capture_outlasts_its_machine(
 
         async with stream("packets=node-0&peer=node-1") as lines:
             await first_with(lines, "KEEPALIVE")
+            # The list's suggested filter, "bgp -routine", shows a cut after the next keepalive.
+            async with cluster.cut("node-0", "node-1"), asyncio.timeout(65):
+                line = await first_with(lines, "'is_retransmission': True")
+            repeated = next(each for each in line["packets"] if each["is_retransmission"])
+            assert (repeated["protocols"][-1], repeated["is_routine"]) == ("BGP", False)
             for fault in (cluster.hang, cluster.crash):
                 async with fault("node-0"), asyncio.timeout(3):
                     line = await first_with(lines, "problem")
