@@ -436,6 +436,19 @@ def test_a_change_that_a_pod_has_not_read_is_a_note(
     podwire.run(main, time="virtual")
 
 
+@pytest.mark.podwire(time="virtual", nodes=2, system_pods=True, dns=False)
+async def test_nodes_return_to_the_port_that_no_firewall_drops(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await sh(cluster, "node-0", "iptables -A INPUT -p udp --dport 4790 -j DROP")
+    await sh(cluster, "node-0", flannel_config(r's/\\"vxlan\\"/&, \\"Port\\": 4790/', "node-1"))
+    await asyncio.sleep(SETTLE_S)
+    (finding,) = (each for each in await cluster.diagnose() if each.kind == "tunnel-mismatch")
+    await paste(cluster, finding.remedy)
+    await sh(cluster, "node-0", f"{FLANNEL} rollout status daemonset/kube-flannel-ds")
+    await asyncio.sleep(SETTLE_S)
+    assert await cluster.diagnose() == []
+
+
 @pytest.mark.podwire(time="virtual", nodes=1, network="gossip", ip_family="dual", dns=False)
 async def test_a_daemon_that_cannot_restart_spares_its_node(podwire_cluster: Cluster) -> None:
     cluster, sysctl = podwire_cluster, "sysctl -w net.ipv6.conf.gossip-v6.disable_ipv6"

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from podwire.agents.controllers.clusterdns.core import NAMESPACE
 from podwire.agents.pod_network.config_maps import unapplied
 from podwire.agents.pod_network.installations import ignored_setting, without_effect
+from podwire.diagnosis.core.journal.search import search
+from podwire.diagnosis.core.journal.undoing import command_line
 from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.model.finding import (
     Depth,
@@ -27,15 +29,18 @@ from podwire.diagnosis.core.routing.interfaces import renumbering
 from podwire.diagnosis.core.routing.lost_paths import LostPaths
 from podwire.diagnosis.core.routing.missing_network import stalled_manifests
 from podwire.diagnosis.core.routing.operator import operator_notes
+from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.reasons import Reason
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.kube.changes.records import ObjectKey
 from podwire.emulator.net.faults import BIRD
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.node_state import Misconfigured, Mismatch, SystemPodState
+    from podwire.emulator.kube.changes.undo import Undo
 
 
 def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
@@ -146,8 +151,33 @@ def disagreements(evidence: Evidence) -> Iterator[Obstacle]:
     for daemon, by_setting in by_daemon.items():
         for setting, nodes_by_value in by_setting.items():
             if len(nodes_by_value) > 1:
-                yield _disagreement(daemon, setting, nodes_by_value, list(repairs))
+                obstacle = _disagreement(daemon, setting, nodes_by_value, list(repairs))
+                if setting.endswith("Port") and repairs:
+                    obstacle = _with_former_port(obstacle, nodes_by_value, evidence)
+                yield obstacle
                 break
+
+
+def _with_former_port(obstacle: Obstacle, ports: Collection[str], evidence: Evidence) -> Obstacle:
+    """Let the nodes agree on the port from before an edit of their ConfigMap, if there was one.
+
+    The former port is known to be open.  A firewall may drop the new one, and the nodes that adopt
+    it would then lose the peers that they still have.
+    """
+    pods = (pod for node in evidence.nodes.values() for pod in node["system_pods"])
+    config_maps = {Subject("ConfigMap", pod["config_map"], pod["namespace"]) for pod in pods}
+
+    def has_set_port(undo: Undo) -> bool:
+        new, old = (str(dig(each, "data")) for each in (undo.current, undo.result))
+        return any(port in new and port not in old for port in ports)
+
+    undo = search(evidence).about(*config_maps).without_creations().first(has_set_port)
+    if undo is None:
+        return obstacle
+    advice = "Return to the former port (to keep the new one, open it on all nodes, and restart)"
+    restarts = remedy_in(obstacle.finding).commands
+    remedy = Remedy(advice, command_line(undo), *restarts, purpose="undo")
+    return replace(obstacle, finding=replace(obstacle.finding, remedy=remedy))
 
 
 def _disagreement(
