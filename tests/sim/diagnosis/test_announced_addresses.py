@@ -254,3 +254,14 @@ def test_two_nodes_that_share_a_lease_take_it_from_each_other_slowly(tmp_path: P
         rm /run/flannel/subnet.env; systemctl restart flanneld; sleep 5
     """
     run(tmp_path, {"network": "flannel"}, [(0, script), (1, script)], test)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="gossip", ip_family="dual", dns=False)
+async def test_a_lost_ipv4_address_explains_a_failure_over_ipv6(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    addresses = (await cluster.get("pod/w1"))["status"]["podIPs"]
+    await sh(cluster, "node-1", f"{RENUMBER}systemctl restart gossip || true")
+    await asyncio.sleep(30)
+    trace = await cluster.trace("client", f"[{addresses[1]['ip']}]:80")
+    assert "has lost its address 172.17.4.202/22" in trace.cause, trace.text

@@ -224,3 +224,17 @@ def test_an_address_that_clients_cannot_reach(tmp_path: Path, mode: str, kind: s
         assert (await cluster.trace("client-0", f"{address}:80")).cause == finding.cause
 
     run(tmp_path, check, racks=2, clients=1, loadBalancerMode=mode, loadBalancerPool=POOL)
+
+
+def test_a_wide_route_is_not_blamed_for_the_routes_of_a_failed_session(tmp_path: Path) -> None:
+    async def check(cluster: Cluster) -> None:
+        await set_scene(cluster)
+        device = "ip link add tun1 type dummy; ip link set tun1 up"
+        await sh(cluster, "node-0", f"{device}; ip route add 192.128.0.0/10 dev tun1")
+        await sh(cluster, "tor-0", "birdc disable all")
+        await asyncio.sleep(HOLD_S)
+        trace = await cluster.trace("client", await server(cluster))
+        assert "tun1" in trace.text
+        assert "BGP session" in trace.cause, trace.text
+
+    run(tmp_path, check, racks=2, network="calico")

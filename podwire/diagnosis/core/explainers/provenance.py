@@ -4,7 +4,7 @@
 of these that exists:
 
 1. A user's iptables rule that has dropped the packet, or the change that has led it there.
-2. The prime suspect, if it is at least LIKELY.
+2. The prime suspect, if it is at least LIKELY, unless it only takes the place of BGP's routes.
 3. A fault that the daemons report, or a missing static route; other explainers describe those.
 4. A user's rule that has translated or marked the packet, unless the prime suspect is newer, or
    the packet gets no further without the rule.
@@ -68,6 +68,8 @@ def _cause(attempt: Attempt, loss: Loss, evidence: Evidence) -> Finding | None:
     if dropped := foreign_rules.dropping(loss, evidence):
         is_unlisted = foreign_rules.is_unlisted(loss, evidence)
         return (_detour_to_firewall(loss, suspect, evidence) if is_unlisted else None) or dropped
+    if suspect and _is_fallback(suspect, loss):
+        return None
     if suspect and suspect.guilt >= Guilt.LIKELY:
         return _finding(loss, suspect, evidence)
     is_intended = loss.is_intended and not foreign_rules.is_redirected(loss)
@@ -79,6 +81,17 @@ def _cause(attempt: Attempt, loss: Loss, evidence: Evidence) -> Finding | None:
     if diverted and (is_redirected or not is_cleared(diverted, attempt, evidence)):
         return diverted
     return _finding(loss, suspect, evidence) if suspect else None
+
+
+def _is_fallback(suspect: Suspect, loss: Loss) -> bool:
+    """Return whether a user's route has a packet only because a session's routes are missing."""
+    route, pods = suspect.deviation, loss.evidence.pod_cidr
+    if route is None or (route["kind"], route["table"]) != ("foreign-route", "main"):
+        return False
+    if not is_within(loss.target, pods) or prefix_length(route["subject"]) > prefix_length(pods):
+        return False
+    sessions = loss.evidence.nodes[suspect.place.node]["sessions"]
+    return any(each["protocol"] == "BGP" and not each["up"] for each in sessions)
 
 
 def _detour_to_firewall(loss: Loss, suspect: Suspect | None, evidence: Evidence) -> Finding | None:

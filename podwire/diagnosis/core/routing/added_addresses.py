@@ -57,7 +57,8 @@ def has_unroutable_peers(evidence: Evidence, name: str) -> bool:
     node, machines = evidence.nodes[name], evidence.topology.by_name
     peers = (machines.get(each["peer"]) for each in node["sessions"] if not each["up"])
     routes = node["namespaces"][0]["routes"]
-    return all(peer and not _best(routes, peer.ip) for peer in peers)
+    # A server that runs on a node has no address of its own.
+    return all(peer and peer.addresses and not _best(routes, peer.ip) for peer in peers)
 
 
 def what_takes(evidence: Evidence, owner: str, address: str, peers: Sequence[str]) -> str:

@@ -16,7 +16,7 @@ from podwire.diagnosis.core.model.obstacle import (
 )
 from podwire.diagnosis.core.reasons import with_commands
 from podwire.diagnosis.core.routing.installation import lack_of
-from podwire.diagnosis.core.routing.interfaces import has_lost_address
+from podwire.diagnosis.core.routing.interfaces import failed_interfaces, has_lost_address
 from podwire.diagnosis.core.routing.missing_network import (
     awaited_pods,
     pods_without_network,
@@ -66,6 +66,8 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the daemons that do not work; machines with the same fault share an obstacle."""
     names_by_fault: dict[_Fault, list[str]] = {}
     awaited = awaited_pods(evidence)
+    # Daemons bind IPv4 addresses, so IPv6 fails too on a node that has lost its one.
+    ipv4, without_ipv4 = (evidence.origin or evidence).of_version(4), set[str]()
     for name, node in evidence.nodes.items():
         if name in evidence.starting:
             continue
@@ -75,10 +77,15 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
             is_explained = bool(report["failure"]) and FindingKind.NO_FREE_SUBNET in kinds
             # It cannot bind its socket, and restarts by itself once the address is back.
             is_explained |= report["has_last_words"] and has_lost_address(evidence, name)
+            if not is_explained and report["has_last_words"] and has_lost_address(ipv4, name):
+                is_explained = True
+                without_ipv4.add(name)
             if report["daemon"] not in not_installed and not is_explained:
                 names_by_fault.setdefault(_fault_of(evidence, name, report), []).append(name)
     for fault, names in names_by_fault.items():
         yield _obstacle(evidence, fault, names)
+    if without_ipv4:
+        yield from (each for each in failed_interfaces(ipv4) if each.nodes & without_ipv4)
 
 
 def _fault_of(evidence: Evidence, name: str, report: DaemonFault) -> _Fault:
