@@ -229,12 +229,15 @@ def test_an_address_that_clients_cannot_reach(tmp_path: Path, mode: str, kind: s
 def test_a_wide_route_is_not_blamed_for_the_routes_of_a_failed_session(tmp_path: Path) -> None:
     async def check(cluster: Cluster) -> None:
         await set_scene(cluster)
-        device = "ip link add tun1 type dummy; ip link set tun1 up"
-        await sh(cluster, "node-0", f"{device}; ip route add 192.128.0.0/10 dev tun1")
-        await sh(cluster, "tor-0", "birdc disable all")
-        await asyncio.sleep(HOLD_S)
+        for device in ("wide0", "vpn0"):
+            await sh(cluster, "node-0", f"ip link add {device} type dummy; ip link set {device} up")
+        await sh(cluster, "node-0", "ip route add 192.128.0.0/10 dev wide0")
+        assert (await cluster.trace("client", await server(cluster))).delivered
+        vpn = "ip route add 172.20.0.0/24 dev vpn0 table 86; ip rule add lookup 86 priority 5086"
+        await sh(cluster, "node-0", vpn)
+        await asyncio.sleep(CONVERGENCE_S)
         trace = await cluster.trace("client", await server(cluster))
-        assert "tun1" in trace.text
-        assert "BGP session" in trace.cause, trace.text
+        assert "wide0" in trace.text
+        assert "lookup 86" in trace.cause, trace.text
 
-    run(tmp_path, check, racks=2, network="calico")
+    run(tmp_path, check, racks=2, nodes=3, network="calico")

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Any
 
 import pytest
 
 from podwire import Depth
 from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle
+from podwire.diagnosis.core.routing.added_addresses import has_unroutable_peers
 from podwire.diagnosis.core.routing.sessions import failed_sessions
 from podwire.emulator.host.control.wants import DISABLED
 from podwire.emulator.net.topology import Topology
@@ -188,3 +190,11 @@ def test_a_session_is_an_effect_of_the_first_obstacle_that_can_end_it(
 def test_a_filter_of_transit_traffic_does_not_end_the_routers_own_sessions() -> None:
     root = obstacle("tor", filters_transit=True, **HARMLESS)
     assert len(find({"node-0": [down("tor")]}, root, with_routers=True)) == 1
+
+
+def test_a_server_without_an_address_is_not_an_unroutable_peer() -> None:
+    server = machine("controlplane", "server")
+    on_node = replace(server, interfaces=(replace(server.nic, addresses=()),))
+    state = node("node-0", sessions=[down("node-1") | {"peer": "controlplane"}])
+    evidence = cluster(state, topology=topology("node-0", on_node))
+    assert not has_unroutable_peers(evidence, "node-0")
