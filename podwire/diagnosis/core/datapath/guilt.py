@@ -99,9 +99,10 @@ def _rate_sysctl(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> Gu
         # The next hop may also have stayed silent for a reason of its own.
         return Guilt.LIKELY if loss.reason == "neigh_failed" else Guilt.CERTAIN
     if loss.reason == "neigh_failed" and place != loss.place:
-        # A pod's node responds for the pod's gateway.
+        # A pod's node responds for the pod's gateway, but not for another pod on its link.
         is_next_hop = place == place_with(loss.evidence, loss.next_hop)
-        should_reply = is_next_hop or place.node == loss.place.node
+        is_for_pod = is_within(loss.next_hop, loss.evidence.pod_cidr)
+        should_reply = is_next_hop or (place.node == loss.place.node and not is_for_pod)
         return _likely_if(should_reply and _contains_any(name, _REPLYING))
     is_later_packet = loss.is_reply or loss.exchange.purpose != "connect"
     return _possible_if(is_later_packet and _contains_any(name, _TRACKING))

@@ -104,6 +104,7 @@ def sysctl(name, **fields):
             sysctl("proxy_arp"),
             "likely",
         ),
+        (lost(*IN_CLIENT[:2], unresolved(CLIENT, WEB_IP)), NODE_0, sysctl("arp_announce"), "none"),
         (VANISHED, NODE_1, sysctl("arp_ignore"), "none"),
         (VANISHED, NODE_0, sysctl("nf_conntrack_tcp_loose"), "none"),
         (lost(*TO_WIRE, purpose="full-size"), NODE_0, sysctl("nf_conntrack_tcp_loose"), "possible"),
