@@ -12,7 +12,6 @@ import aiohttp
 from podwire.apps.learn.lesson import Apply, Check, Command, FaultStep, FreshPod, Lesson, Step
 from podwire.apps.learn.persistence import Persistence
 from podwire.apps.learn.probes import Probes
-from podwire.diagnosis.lasting_findings import settled_findings
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.base.text.printable import printable
 from podwire.testing.objects import Objects
@@ -146,6 +145,9 @@ class Exercise:
 
     async def _faulty_places(self) -> set[str]:
         """Return the subject of each problem that ``diagnose`` finds."""
+        # A playground or a walk-through starts sooner without it.
+        from podwire.diagnosis.lasting_findings import settled_findings
+
         machines = self._machines
         findings, _ = await settled_findings(self._api, machines.status, machines.transport)
         return {" ".join(each.subject) for each in findings if not each.is_note}
