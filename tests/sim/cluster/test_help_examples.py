@@ -56,6 +56,7 @@ ON_CLUSTER = {
         "podwire slow {} node-0/kube-proxy",
     ),
     "poweroff": "podwire hang {}",
+    "heal": "podwire crash node-0/kube-proxy; podwire heal {}",
     "impair": "podwire impair --delay=1s {} node-0",
     "exec": "podwire exec {} -- true",
     "shell": "echo exit | podwire shell {}",
