@@ -38,13 +38,14 @@ class NewObjects:
     def _scan_heap(self) -> list[Any]:
         return gc.get_objects() if self._referent is None else gc.get_referrers(self._referent)
 
-    def _since_mark(self) -> list[Any]:
+    def _since_mark(self) -> tuple[Any, ...]:
         """Return the generations up to the marker's, or nothing unless it is still young."""
-        young: list[Any] = []
+        # Not a list, which would be among the objects and so keep them all alive in a cycle.
+        young: tuple[Any, ...] = ()
         # In this order, a collection between the calls either hides nothing or the marker too.
         for generation in YOUNG_GENERATIONS if self._marker is not None else ():
             objects = gc.get_objects(generation)
-            young += objects
+            young += tuple(objects)
             if any(each is self._marker for each in objects):
                 return young
-        return []
+        return ()

@@ -176,3 +176,14 @@ def test_a_later_block_with_an_open_file_skips_the_old_objects(tmp_path: Path) -
             pass
         with mock.patch.object(gc, "get_objects", wraps=gc.get_objects) as scan, files_in_pods():
             assert scan.call_args_list == [mock.call(0)]
+
+
+def test_a_scan_keeps_no_object_alive() -> None:
+    finalized: list[str] = []
+    new = NewObjects(Record)
+    with without_collections():
+        new.mark()
+        record, other = Record(1), Referable(finalized, "other")
+        assert record in new.find()
+        del other
+        assert finalized == ["other"]
