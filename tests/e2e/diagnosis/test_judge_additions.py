@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from podwire.emulator.base.remedy import Remedy
 from tests.generated.diagnosis.answers import Answer
 from tests.generated.diagnosis.batches import run_plans
 from tests.generated.diagnosis.changes import site
@@ -55,7 +56,7 @@ class ScriptedJudge(BlindJudge):
             (fault, f"{ON_NODE} ip link del spare0"),
             (dataclasses.replace(fault, commands=(block, for_old_pod), is_benign=True), ""),
         )[plan.seed]
-        self.answers = (Answer("INPUT rejects it.", f"Do this: {command}"),) if command else ()
+        self.answers = (Answer("INPUT rejects it.", Remedy("Do this", command)),) if command else ()
         return self.score([change], Result(plan.seed, SHAPE.name, ()), Script())
 
 
