@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import pytest
 
 import podwire
-from podwire.agents.gossip.core.messages import Dead, IndirectPing, Ping, Suspect, User
+from podwire.agents.gossip.core.messages import Ack, Dead, IndirectPing, Nack, Ping, Suspect, User
 from podwire.agents.gossip.core.packets import parse_packet
 from tests.support.cluster.field_checks import DEADLINE_S, expect, manifest, pod_ip, sh, start_pods
 from tests.support.cluster.restarted_clusters import Supervised, launched
@@ -74,19 +74,23 @@ class Sent(NamedTuple):
     at: float
     target: str
     message: Any
-    # False if it only follows another message, such as a ping.
-    leads: bool
+    # True if its datagram was sent for a probe, and not for a round of gossip.
+    is_piggybacked: bool
 
 
 def sent(packets: Sequence[podwire.CapturedPacket], kind: type) -> list[Sent]:
     """Return the messages of one kind that the node has sent in datagrams."""
-    return [
-        Sent(packet.at, packet.dst, message, leads=not position)
-        for packet in packets
-        if packet.outbound and (packet.protocol, packet.dst_port) == ("UDP", PORT)
-        for position, message in enumerate(parse_packet(packet.data[HEADERS:]))
-        if isinstance(message, kind)
-    ]
+    found = []
+    for packet in packets:
+        if packet.outbound and (packet.protocol, packet.dst_port) == ("UDP", PORT):
+            messages = [*parse_packet(packet.data[HEADERS:])]
+            is_probe = isinstance(messages[0], Ping | IndirectPing | Ack | Nack)
+            found += [
+                Sent(packet.at, packet.dst, each, is_probe)
+                for each in messages
+                if isinstance(each, kind)
+            ]
+    return found
 
 
 def gaps_s(messages: Sequence[Sent]) -> list[float]:
@@ -104,7 +108,7 @@ async def check_dissemination(cluster: podwire.Cluster) -> None:
         await until(lambda: count_exchanges() >= 3, "pushPullInterval passes", every_s=0.1)
     copies = [each for each in sent(packets, User) if b"deploy" in each.message.payload]
     assert len(copies) == COPIES, "retransmitMultiplier"
-    assert min(gaps_s([each for each in copies if each.leads])) < 0.03, "gossipFanout"
+    assert min(gaps_s([each for each in copies if not each.is_piggybacked])) < 0.03, "gossipFanout"
     assert copies[-1].at - copies[0].at < 5, "gossipInterval"
 
 
