@@ -58,7 +58,9 @@ def cluster_of(origin: Origin, lesson: Lesson | None) -> ClusterSpec:
         fields = {**PLAYGROUND, "systemPods": origin.system_pods}
         spec = load_spec(json.dumps(fields), network=origin.network)
     if origin.is_enforcing:
-        return spec
+        # A map would make nodes leave the shortcut, which a replay, without one, cannot repeat.
+        # With racks or links, the field would also change the path of the control traffic.
+        return replace(spec, emulates_control=True) if spec.fabric is None else spec
     return replace(
         spec,
         network=without_added_policies(spec.network),

@@ -32,6 +32,14 @@ def test_other_process_without_the_map_has_the_same_output(network: str) -> None
     assert replayed_by_command(log).endswith("The output is the same as in the recording.\n")
 
 
+def test_a_node_that_restarts_under_a_map_has_the_same_addresses_in_the_replay() -> None:
+    recording = (sys.executable, "-X", AS_IN_BROWSER, "-m", "tests.support.random_session")
+    log = subprocess.check_output([*recording, "flannel", "1", "10"], cwd=ROOT)
+    transcript = replayed_by_command(log)
+    assert "ip neigh" in transcript.partition("healed: node-2")[2]
+    assert transcript.endswith("The output is the same as in the recording.\n")
+
+
 def test_endless_session_exits_with_2_at_the_time_limit() -> None:
     moment = {"at": 1, "output": "0:0"}
     busy = "dd if=/dev/zero bs=1M count=400000 | sha256sum"
