@@ -59,8 +59,9 @@ def cluster_of(origin: Origin, lesson: Lesson | None) -> ClusterSpec:
         spec = load_spec(json.dumps(fields), network=origin.network)
     if origin.is_enforcing:
         # A map would make nodes leave the shortcut, which a replay, without one, cannot repeat.
-        # With racks or links, the field would also change the path of the control traffic.
-        return replace(spec, emulates_control=True) if spec.fabric is None else spec
+        # But nodes cannot start through routers that the learner has yet to configure.
+        has_bgp = bool(spec.routers) and all(router.speaks_bgp for router in spec.routers)
+        return replace(spec, emulates_control=True) if spec.fabric is None or has_bgp else spec
     return replace(
         spec,
         network=without_added_policies(spec.network),
