@@ -39,7 +39,11 @@ class Changes:
                 if not self._keys[former]:
                     del self._keys[former]
             kvp = items.get(key)
-            if kvp is not None and (source := _source(kvp)) is not None:
+            if kvp is None:
+                # One batch may both write and delete a key, which then has no former source.
+                if (source := source_of(key)) is not None:
+                    self._due[source] = None
+            elif (source := _source(kvp)) is not None:
                 self._sources[key] = source
                 self._keys.setdefault(source, {})[key] = None
                 self._due[source] = None
