@@ -7,7 +7,6 @@ it is followed as far as the objects decide.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from functools import partial
 from itertools import islice
 from typing import TYPE_CHECKING, Final, NamedTuple
@@ -25,7 +24,7 @@ from podwire.diagnosis.core.servers.certificates import check_certificates
 from podwire.diagnosis.core.servers.claims import check_claims
 from podwire.diagnosis.core.servers.redirects import is_loop, loop_finding, redirected
 from podwire.diagnosis.core.servers.responses import check_members
-from podwire.diagnosis.core.servers.verdicts import conflict, undo_remedy
+from podwire.diagnosis.core.servers.verdicts import conflict, following
 from podwire.diagnosis.core.services.gateways import gateway_finding, gateway_snapshot
 from podwire.diagnosis.core.services.ingresses import served_routes
 from podwire.diagnosis.core.views.objects import punctuated
@@ -154,7 +153,7 @@ def _hidden_rule(suspect: _Suspect, evidence: Evidence) -> Finding | None:
     if suspect.of_listener:
         for other in by_undo(same, suspect.url.host, evidence):
             if other.undo and other.otherwise.rule and other.otherwise.rule != same.today.rule:
-                return replace(suspect.of_listener, remedy=undo_remedy(other.undo, is_named=False))
+                return following(suspect.of_listener, other.undo)
         return suspect.of_listener
     for hidden in by_hidden_rule(same, evidence):
         if hidden.otherwise.effect == same.today.effect:
@@ -174,13 +173,13 @@ def _redirects(suspect: _Suspect, evidence: Evidence) -> list[Destination]:
     urls = [suspect.url]
     while not is_loop(urls):
         location = suspect.decide(urls[-1], evidence).location
-        following = redirected(urls[-1], location) if location else None
-        if following is None:
+        next_url = redirected(urls[-1], location) if location else None
+        if next_url is None:
             break
-        urls.append(following)
+        urls.append(next_url)
         # A rule for any host does not show that another host's address is the proxy's.
-        rule = suspect.decide(following, evidence).rule
-        if following.host != suspect.url.host and (rule is None or not rule.host):
+        rule = suspect.decide(next_url, evidence).rule
+        if next_url.host != suspect.url.host and (rule is None or not rule.host):
             break
     return urls
 
@@ -193,5 +192,5 @@ def _loop(suspect: _Suspect, evidence: Evidence) -> Finding | None:
     finding = loop_finding(urls, same.today.rule)
     for other in by_undo(same, urls[-1].host, evidence):
         if other.undo and other.otherwise.addresses:
-            return replace(finding, remedy=undo_remedy(other.undo, is_named=False))
+            return following(finding, other.undo)
     return finding

@@ -26,7 +26,7 @@ from itertools import islice
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import MAX_TRIALS, after
-from podwire.diagnosis.core.journal.undoing import by_undoing, kind_in
+from podwire.diagnosis.core.journal.undoing import by_undoing, continued, kind_in
 from podwire.diagnosis.core.model.finding import (
     Depth,
     Finding,
@@ -108,14 +108,14 @@ def blame(
         known = None
     is_superseded = _is_superseded(alternative, evidence)
     if _is_conflict(alternative, evidence):
-        finding = conflict(alternative, is_winner_wrong=True)
         detail = as_clause(known.problem) if known else f"the request {symptom}"
+        finding = conflict(alternative, is_winner_wrong=True, outcome=f"; there, {detail}")
         remedy = known.remedy if known and is_superseded else finding.remedy
-        return punctuated(_reworded(finding, f"{finding.problem}; there, {detail}", remedy))
+        return punctuated(replace(finding, remedy=remedy))
     if is_superseded or (known and (undo is None or undo.key.kind not in ROUTING_KINDS)):
         return None
     if known and undo and known.kind in _OF_RULES:
-        return replace(known, remedy=undo_remedy(undo, is_named=False))
+        return following(known, undo)
     finding = _about_difference(alternative, url, symptom)
     if known:
         finding = _reworded(
@@ -182,7 +182,7 @@ def added_backend(
         f"{today.rule} sends some requests to {added}, which responds with other content than "
         f"{_destination(otherwise)}; {undo.clause}."
     )
-    remedy = undo_remedy(undo)
+    remedy = _undo_remedy(undo)
     return Finding(FindingKind.MISROUTED, Depth.SERVICE, cause, remedy, today.rule.subject), odd[0]
 
 
@@ -201,26 +201,30 @@ def _is_conflict(alternative: Alternative, evidence: Evidence) -> bool:
     return winner.scope == hidden.scope and evidence.get(*hidden.subject) == hidden.obj
 
 
-def conflict(alternative: Alternative, *, is_winner_wrong: bool) -> Finding:
-    """Return the finding that today's rule hides the alternative's."""
+def conflict(alternative: Alternative, *, is_winner_wrong: bool, outcome: str = "") -> Finding:
+    """Return the finding that today's rule hides the alternative's.
+
+    ``outcome`` continues the cause with what happens to a request at the winner's servers.
+    """
     winner, hidden = alternative.today.rule, alternative.otherwise.rule
     assert winner is not None
     assert hidden is not None
     cause = (
         f"{winner} and {hidden} both have a rule for {winner.scope}, and {winner} takes "
         f"precedence, so requests go to {_destination(alternative.today)} instead of "
-        f"{_destination(alternative.otherwise)}"
+        f"{_destination(alternative.otherwise)}{outcome}"
     )
     remedy: str = Remedy(
         "Remove the rule from one of them; see", show(winner.obj, winner.kind.lower())
     )
+    if is_winner_wrong:
+        remedy = _remove_rule(winner) or remedy
+    finding = Finding(FindingKind.RULE_CONFLICT, Depth.SERVICE, cause, remedy, winner.subject)
     undo = alternative.undo
     # A change that is older than the hidden rule has taken nothing from it.
     if undo is not None and undo.change["time"] > created_at(hidden.obj) + TOGETHER_S:
-        remedy = undo_remedy(undo, is_named=False)
-    elif is_winner_wrong:
-        remedy = _remove_rule(winner) or remedy
-    return Finding(FindingKind.RULE_CONFLICT, Depth.SERVICE, cause, remedy, winner.subject)
+        return following(finding, undo)
+    return finding
 
 
 def _remove_rule(rule: Rule) -> str:
@@ -352,7 +356,7 @@ def _about_difference(alternative: Alternative, url: Destination, symptom: str) 
     today, otherwise, undo = alternative.today, alternative.otherwise, alternative.undo
     difference, remedy = alternative.setting, alternative.remedy
     if undo is not None:
-        difference, remedy = capitalized(undo.clause), undo_remedy(undo)
+        difference, remedy = capitalized(undo.clause), _undo_remedy(undo)
     before = "before, it went" if undo else "otherwise, it would go"
     cause = (
         f"{difference}, so the request for {url.host}{url.path} {_fate(today, otherwise)} and "
@@ -384,17 +388,20 @@ def _applications(handling: Handling, evidence: Evidence) -> str:
     return listed(f"{workload.kind} {workload.name}" for workload in sorted(workloads))
 
 
-def undo_remedy(undo: Undo, *, is_named: bool = True) -> str:
-    """Return the remedy for a change; ``is_named`` if the cause has described it."""
+def following(finding: Finding, undo: Undo) -> Finding:
+    """Return a finding whose cause also names the change behind it, and whose remedy undoes it."""
+    return continued(finding, f"this follows a change: {undo.clause}", _undo_remedy(undo))
+
+
+def _undo_remedy(undo: Undo) -> str:
+    """Return the remedy for a change that the cause has described."""
     name = f"{undo.key.kind} {undo.key.name}"
     if undo.result is None:
         advice = f"Delete the new {name}, with all of its rules"
     elif undo.current is None:
         advice = f"Create the deleted {name} again"
-    elif is_named:
-        advice = "Undo that change"
     else:
-        advice = f"Undo the change of {listed(part.field for part in undo.differences)} in {name}"
+        advice = "Undo that change"
     return by_undoing(undo, advice)
 
 

@@ -152,7 +152,8 @@ def test_diagnose_undoes_the_edit_that_has_hidden_a_rule() -> None:
     before = site(ingress(), ingress("old", host="old.test", backend="admin", created=OLD))
     edits = ingress("old", backend="admin"), admin_service(target_port=81)
     (found,) = check_servers(edited(before, *edits))
-    assert found.remedy.startswith("Undo the change of spec.rules[0].host in Ingress old")
+    assert "this follows a change: in Ingress old, spec.rules[0].host changed" in found.cause
+    assert found.remedy.startswith("Undo that change: kubectl patch ingress/old ")
 
 
 def test_a_more_specific_listener_takes_the_host_of_a_route() -> None:
@@ -162,7 +163,8 @@ def test_a_more_specific_listener_takes_the_host_of_a_route() -> None:
     assert "gives shop.test to its listener shop" in found.cause
     assert found.remedy.startswith("Attach the route to the listener shop")
     (found,) = check_servers(edited(site(route(parents=parents)), two))
-    assert found.remedy.startswith("Undo the change of spec.listeners[1] in Gateway edge")
+    assert "this follows a change: in Gateway edge, spec.listeners[1]" in found.cause
+    assert found.remedy.endswith('{"op":"remove","path":"/spec/listeners/1"}]\'')
     assert check_servers(site(route(), two)) == []
     wildcard = edge(listener("http"), listener("shop", hostname="*.test"))
     assert check_servers(site(route(host="*.test", parents=parents), wildcard)) == []
@@ -187,7 +189,7 @@ def test_a_redirect_for_any_host_may_lead_to_another_server() -> None:
 def test_the_edit_that_made_a_loop_is_undone() -> None:
     looping = nginx_ingress(permanent_redirect="http://shop.test/")
     (found,) = check_servers(edited(site(ingress()), looping))
-    assert found.remedy.startswith("Undo the change of metadata.annotations")
+    assert 'permanent-redirect"] was added' in found.cause
     assert found.remedy.endswith("nginx.ingress.kubernetes.io/permanent-redirect-")
     (found,) = check_servers(edited(site(), looping))
     assert found.remedy.startswith("Correct its redirect")

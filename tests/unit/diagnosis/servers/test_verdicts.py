@@ -110,8 +110,9 @@ def test_the_state_of_a_service_that_was_never_meant_is_only_a_detail() -> None:
 def test_a_known_mistake_in_a_rule_keeps_its_cause_and_gets_the_undo() -> None:
     known = finding("ingress-host", "Ingress/shop", "No rule has that host.", "Add one.")
     found = of_failure(edited(site(ingress()), ingress(host="shpo.test")), known)
-    assert (found.kind, found.cause) == (known.kind, known.cause)
-    assert found.remedy.startswith("Undo the change of spec.rules[0].host in Ingress shop: ")
+    assert found.kind == known.kind
+    assert found.cause.startswith("No rule has that host; this follows a change: in Ingress shop")
+    assert found.remedy.startswith("Undo that change: kubectl patch ingress/shop ")
 
 
 def test_a_known_cause_yields_only_to_a_change_of_the_routing() -> None:
@@ -294,7 +295,8 @@ def test_only_the_conflicting_path_is_removed() -> None:
 def test_the_edit_that_took_over_a_host_is_undone_unless_the_host_was_free() -> None:
     former = with_field(OLDER, "spec.rules.0.host", "old.test")
     takeover = of_failure(edited(site(former), ingress(), OLDER))
-    assert takeover.remedy.startswith("Undo the change of spec.rules[0].host in Ingress old: ")
+    assert "HTTP 404; this follows a change: in Ingress old, spec.rules[0].host" in takeover.cause
+    assert takeover.remedy.startswith("Undo that change: kubectl patch ingress/old ")
     assert of_failure(edited(site(former), OLDER, ingress())).remedy.startswith("Delete")
     together = site(former, created(ingress(), START - TOGETHER_S))
     assert of_failure(edited(together, OLDER)).remedy.startswith("Delete")
