@@ -138,3 +138,12 @@ async def test_a_source_rule_and_a_missing_route_back(podwire_cluster: Cluster) 
     await sh(cluster, "node-1", "ip route flush dev tunl0")
     trace = await cluster.trace("client", f"{server}:80")
     assert "node-1 has no route back: node-1's bird" in trace.cause, trace.text
+
+
+@pytest.mark.podwire(time="virtual", network="calico", dns=False, nodes=2)
+async def test_a_forged_source_is_dropped_before_a_service_is_translated(
+    podwire_cluster: Cluster,
+) -> None:
+    forging = "ip netns exec {w1_netns} iptables -t nat -I POSTROUTING -j SNAT --to 192.0.2.7"
+    facts = ("w1 changes the source to 192.0.2.7", "node-1's rules or policies drop")
+    await check(podwire_cluster, [Fault("snat", "node-1", forging, facts, source="w1")])

@@ -242,6 +242,9 @@ class Loss:
         """Whether the request has kept the address of a Service, a node port or a host port."""
         if self.is_reply or self.target != self.exchange.address:
             return False
+        is_on_first_machine = all(step["node"] == self.place.node for step in self.steps)
+        if is_on_first_machine and self.rule is not None and self.rule["table"] == "raw":
+            return False  # it was dropped before any rule could translate it
         if self.exchange.port in self.evidence.node_ports:
             return True
         return bool(self.host_port_pod or services_at(self.target, self.evidence))
