@@ -1,4 +1,10 @@
-"""Keeps the cluster as its Installation describes it, and reports the state (shell)."""
+"""Keeps the cluster as its Installation describes it, and reports the state (shell).
+
+A cluster may start with a supplied IPPool and a supplied DaemonSet calico-node, which a real
+operator would not find.  The Installation's own pools and workloads replace them, but only if the
+user has not changed them.  The deletion of an Installation or APIServer needs no work here: the
+garbage collector removes what it owns, and IPPools remain.
+"""
 
 from __future__ import annotations
 
@@ -60,7 +66,7 @@ _WATCHED: Final = (
 _BUILT_IN_API: Final = status.ALL_AVAILABLE._replace(
     message="projectcalico.org/v3 is built in, and needs no pods"
 )
-# Until a check of what no watch reports: whether the DaemonSet of a manifest is gone.
+# Only the operator's namespace is watched, so a manifest's DaemonSet is polled until it is gone.
 RETRY_S: Final = 5.0
 
 
@@ -90,7 +96,8 @@ class Reconciler:
             informer = self._informers.informer(kind, namespace=namespace)
             informer.add_handler(lambda *_: self._controller.queue.add(DEFAULT))
             self._listers[kind] = informer.lister
-        # What was last written, and the version that it got, by kind and name.
+        # What was last written, and the version that it got, by kind and name.  While both are the
+        # same, there is neither a new setting nor an edit to undo.
         self._written: dict[tuple[Resource, str], tuple[Object, object]] = {}
 
     async def run(self) -> None:
@@ -101,7 +108,8 @@ class Reconciler:
             await self._controller.run()
 
     async def _reconcile(self, name: str) -> float | None:
-        """The garbage collector removes what a deleted resource owns; IPPools remain."""
+        """Write an Installation's pools, workloads and status; return the seconds until a retry."""
+        # The APIServer resource has no pods to wait for, and does not depend on the Installation.
         api_server = self._listers[API_SERVERS].get("", name)
         if api_server is not None and not is_deleting(api_server):
             await self._report("apiserver", _BUILT_IN_API, API_SERVERS, api_server)
@@ -111,13 +119,15 @@ class Reconciler:
             return None
 
         stored = self._listers[STORED_POOLS].list()
+        # A supplied pool gives way to the Installation's: it sets no defaults and starts no pods.
         present = [each for each in stored if not is_supplied(each)]
-        manifest = await self._manifest()
+        manifest = await self._manifest_daemon_set()
         try:
             check_manifest(manifest)
             spec = completed(installation, present, self._ranges)
             settings = node_settings(spec)
         except UsageError as error:
+            # What runs stays as it is, and so does the status apart from its conditions.
             pools_state = state = status.invalid(error)
             fields = {k: v for k, v in installation.get("status", {}).items() if k != "conditions"}
         else:
@@ -126,6 +136,8 @@ class Reconciler:
                 installation = await self._client.update(INSTALLATIONS, updated)
             pools = spec["calicoNetwork"]["ipPools"]
             pools_state = await self._write_pools(pools, stored)
+            # The pods wait for an enabled pool.  One that was just created is not in ``present``,
+            # but its watch event causes another pass.
             if any(not dig(each, "spec", "disabled") for each in present):
                 state = await self._write_workloads(installation, settings, manifest)
             else:
@@ -136,8 +148,8 @@ class Reconciler:
         await self._set_status(INSTALLATIONS, installation, state, fields)
         return RETRY_S if manifest else None
 
-    async def _manifest(self) -> Object | None:
-        """Return the DaemonSet calico-node that is not the operator's."""
+    async def _manifest_daemon_set(self) -> Object | None:
+        """Return the DaemonSet calico-node in the namespace of calico.yaml, if it exists."""
         try:
             return await self._client.get(DAEMONSETS, self._system.namespace, self._system.name)
         except ApiError as error:
@@ -146,6 +158,7 @@ class Reconciler:
         return None
 
     async def _write_pools(self, pools: Sequence[Object], stored: Sequence[Object]) -> State:
+        """Make the IPPools match the Installation's ``pools``; a rejection becomes the state."""
         try:
             changes = pool_changes(pools, stored)
             for name in changes.replaced:
@@ -167,7 +180,7 @@ class Reconciler:
     async def _write_workloads(
         self, installation: Object, settings: NodeSettings, supplied: Object | None
     ) -> State:
-        """Run calico-node, in place of the ``supplied`` DaemonSet."""
+        """Replace the ``supplied`` DaemonSet with the operator's workloads; return their state."""
         if supplied is not None:
             place = namespace_of(supplied), name_of(supplied)
             await self._client.delete(DAEMONSETS, *place, uid=uid_of(supplied))
@@ -181,7 +194,10 @@ class Reconciler:
         return status.state_of(running, self._listers[PODS].list())
 
     async def _grant_permissions(self) -> None:
-        """Create what is missing.  A cluster starts with both, so a denial need not matter."""
+        """Create the role and the binding of calico-node, which deleting calico.yaml removes.
+
+        A cluster starts with both, so a denial need not matter.
+        """
         for kind, wanted in permissions(self._system, self._rules):
             try:
                 await self._client.create(kind, wanted)

@@ -21,11 +21,13 @@ OPERATOR: Final = "tigera-operator"
 
 
 class PoolChanges(NamedTuple):
-    """The changes of IPPools, in their order; ``replaced`` and ``deleted`` are names to delete."""
+    """The changes of IPPools, in the order in which they are written."""
 
+    # The names of the supplied pools, which are deleted to make way for the Installation's.
     replaced: list[str]
     created: list[Object]
     patched: list[Object]
+    # The names of the operator's pools that the Installation no longer lists.
     deleted: list[str]
 
 
@@ -75,6 +77,7 @@ def pool_changes(pools: Sequence[Object], stored: Sequence[Object]) -> PoolChang
         found = by_name.pop(name_of(wanted), None)
         if found is None:
             changes.created.append(wanted)
+        # The operator's own pool differs, or the user's is equal and gets the operator's label.
         elif _is_managed(found) != _has_spec(found, wanted["spec"]):
             changes.patched.append(wanted)
         elif not _is_managed(found):
