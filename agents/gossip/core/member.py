@@ -14,11 +14,19 @@ GONE: Final = (MemberState.DEAD, MemberState.LEFT)
 
 @dataclass(slots=True)
 class Suspicion:
-    """When a suspected member will be dead, and who confirmed it."""
+    """The time that a silent member has to refute a suspicion, as in memberlist's suspicion.go.
 
+    One accuser may itself be the slow member, so the wait starts long, and each further accuser
+    shortens it.  Times are in seconds on the member table's clock.
+    """
+
+    # When this member raised the suspicion, or first heard of it.
     since: float
+    # The confirmations that reduce the wait to its minimum; with 0, it starts at the minimum.
     expected: int
+    # When the wait ends.  Each confirmation recomputes it from ``since``, so it can be in the past.
     until: float
+    # An ordered set of names: the first known accuser, then those that have confirmed.
     accusers: dict[str, None] = field(default_factory=dict)
     # The members whose indirect pings failed, if this member raised the suspicion.
     asked: tuple[str, ...] = ()

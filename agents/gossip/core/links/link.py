@@ -94,6 +94,7 @@ class Link:
         # When the newest ping that has been answered was sent.
         self._answered_until = -math.inf
         self._requested_at: float | None = None
+        # Whether a ``check`` still lacks its answer, and the pings repeated since the last answer.
         self._is_checking = False
         self._retries = 0
         # The answers that a link that is down still needs; 0 while it is silent.
@@ -210,6 +211,7 @@ class Link:
     # -- time --------------------------------------------------------------------------------------
 
     def _next_ping_at(self) -> float:
+        """Return when a retry, the next ping of a recovery, or a requested ping is due."""
         next_in_series_at = self.pinged_at + self._policy.shortest_pause_s
         if self._is_down_and_silent:
             at = math.inf
