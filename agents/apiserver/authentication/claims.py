@@ -76,6 +76,7 @@ def new_claims(spec: Object, account: Object, peek: Peek, now: int, identifier: 
     if spec["boundObjectRef"] is not None:
         private |= _binding(spec["boundObjectRef"], account, peek)
     else:
+        # With exactly that lifetime, ``needs_secret`` would take it for the token of a Secret.
         seconds = min(seconds, _SECRET_SECONDS - 1)
     if seconds == _KUBELET_SECONDS and "pod" in private and spec["audiences"] == [ISSUER]:
         private["warnafter"], seconds = now + seconds, _EXTENDED_SECONDS
@@ -92,6 +93,7 @@ def new_claims(spec: Object, account: Object, peek: Peek, now: int, identifier: 
 
 
 def _binding(reference: Object, account: Object, peek: Peek) -> Object:
+    """Return the claims that bind a token to a pod, Secret or node, which must exist."""
     kind, name = reference.get("kind") or "", reference.get("name") or ""
     group, _, version = (reference.get("apiVersion") or "").rpartition("/")
     if group or kind not in ("Pod", "Secret", "Node"):

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
 # Tokens whose signature is not verified again, which would cost more than most requests.
 MAX_REMEMBERED: Final = 4096
 _METHOD: Final = "ES256"
-# Of each of a signature's two.
+# The size of each of a signature's two numbers, and of each coordinate of the public key.
 _NUMBER_BYTES: Final = 32
 
 
@@ -53,7 +53,7 @@ class _Keys(NamedTuple):
 
 
 class ServiceAccountTokens:
-    """Issues and checks; ``now`` is Unix seconds."""
+    """Issues and verifies tokens; ``now`` returns Unix seconds."""
 
     def __init__(
         self, key_pem: bytes, objects: CoreObjects, now: Callable[[], float], rng: random.Random
@@ -128,7 +128,10 @@ class ServiceAccountTokens:
         self._genuine[digest] = None
 
     def _sign(self, claims: Object) -> str:
-        """The claims in compact form: each pod has a token, and a library takes twice the time."""
+        """Return the claims as a signed token.
+
+        Each pod needs a token, and a JWT library would take twice the time.
+        """
         if not HAS_TLS:
             return self._with_hmac(_encoded(dump_json(claims))).decode()
         from cryptography.hazmat.primitives.asymmetric.utils import decode_dss_signature

@@ -112,6 +112,7 @@ class Rest:
             case "delete":
                 options = await bodies.delete_options(request)
                 return await deletions.delete(self.objects, call.keeping_name(), options)
+        # Only deletecollection remains.
         listing = _listing(call)
         if listing.revision and not listing.limit:
             # Upstream lists in pages here, so it deletes only the objects of that version.

@@ -101,7 +101,10 @@ class Write:
         return await self._modify(change, len(data))
 
     async def _apply(self, data: bytes, *, force: bool) -> web.StreamResponse:
-        """Serve a server-side apply, which may create the object."""
+        """Serve a server-side apply: merge the manifest into the object, or create the object.
+
+        The manifest of a supplied object can replace it instead; see ``registry/supplied.py``.
+        """
         call, resource, workers = self._call, self._call.resource, self._objects.workers
         manifest = await workers.run_if_large(len(data), lambda: self._manifest(data))
         name, group_version = self._options.field_manager, resource.group_version
@@ -188,6 +191,7 @@ class Write:
         return self._objects.peek_supplied(*place)
 
     async def _is_missing(self) -> bool:
+        """Return whether the object does not exist, after the cache has caught up with etcd."""
         call = self._call
         await self._objects.cache.fresh()
         return self._objects.peek(call.resource, call.namespace, call.name) is None
@@ -219,6 +223,7 @@ class Write:
         return new
 
     def _unknown(self, obj: Object) -> tuple[str, ...]:
+        """Return the paths of the unknown fields that the group's admission or the kind reports."""
         kind = self._call.body_type
         unknown = self._objects.group_admission.verdict(kind, obj).unknown
         return tuple(map(dotted, unknown or kind.strategy.unknown_fields(obj)))

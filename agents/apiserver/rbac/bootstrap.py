@@ -53,6 +53,7 @@ async def create_defaults(objects: Objects, config: ApiServerConfig, log: loggin
     Call it before the first namespace is created.
     """
     has_mark = _MARK[1] in objects.cache.bucket(_MARK[0]).entries
+    # Namespaces without the mark and the default roles were stored by a cluster without RBAC.
     was_permissive = (
         not has_mark
         and bool(objects.bucket(NAMESPACE).entries)
@@ -79,6 +80,7 @@ async def create_defaults(objects: Objects, config: ApiServerConfig, log: loggin
             wanted = repaired(found, obj) if is_ours or name not in config.accounts else None
             if wanted is None:
                 continue
+            # A binding to another role has to be replaced; ``repaired`` then returns the default.
             if wanted is not obj:
                 await objects.modify(resource, namespace, name, functools.partial(_repair, obj))
                 continue

@@ -61,7 +61,7 @@ class Gate:
         follow(cache, "pods", self._pods.put, self._pods.drop)
 
     async def admit(self, request: Request, user: UserInfo) -> UserInfo:
-        """The user as whom the request acts; StatusError 403 if he may not do what it asks."""
+        """Authorize a request, and return the user as whom it acts; raises StatusError 403."""
         impersonates = "impersonate-" in "".join(request.headers).lower()
         if (MASTERS in user.groups and not impersonates) or self.is_behind_authorizer:
             return user
@@ -93,6 +93,7 @@ class Gate:
     def _require(
         self, user: UserInfo, attributes: Attributes, *, is_impersonated: bool = False
     ) -> None:
+        """Raise StatusError 403 for a denial, and record it unless the user is impersonated."""
         if NODES not in user.groups and self._policy.allows(user, attributes):
             return
         decision = self.decide(user, attributes)
@@ -102,7 +103,7 @@ class Gate:
             raise forbidden_error(user, attributes, decision.reason)
 
     def decide(self, user: UserInfo, attributes: Attributes) -> Decision:
-        """Whether a user may do something, and why."""
+        """Decide whether a user may do something: by the node authorizer, and then by RBAC."""
         if MASTERS in user.groups or self.is_behind_authorizer:
             return Decision(True)
         node = node_of(user)
@@ -126,7 +127,12 @@ class Gate:
     def resource(
         self, resource: ResourceType, user: UserInfo, name: str, subresource: str
     ) -> ResourceType:
-        """The resource as a request finds it: reviews are accurate, and contents are checked."""
+        """Return a resource whose strategy has the checks that depend on the request's user.
+
+        ``admit`` sees only the path.  Whether a write grants too much, or a node creates another
+        node's object, depends on the body, so the write pipeline checks that.  Reviews get their
+        results from the current roles in the same way.
+        """
         strategy, policy, plural = resource.strategy, self._policy, resource.plural
         if strategy.review is not None and resource.kind != "TokenReview":
             review = strategy._replace(review=lambda obj, _: self._review(obj, user))

@@ -253,7 +253,7 @@ class Objects(Lister):
     async def _check[T](
         self, resource: ResourceType, size: int, work: Callable[[], T], *, dry_run: bool
     ) -> T:
-        """Return ``work()``, which validates ``size`` bytes of a resource."""
+        """Return ``work()``, which validates ``size`` bytes, in a worker if it may take long."""
         if resource.strategy.is_programmable:
             return await self.workers.run(work)
         try:
@@ -308,6 +308,7 @@ class Objects(Lister):
             self.hooks.of(resource).validate(new, old)
             return new
 
+        # Of the subresources, only a view such as ``scale`` is an edit for the journal and a run.
         recorded = None if dry_run or (subresource and show is None) else request_info
         for _ in range(PATCH_RETRIES):
             entry = await self.entry(resource, namespace, name)
@@ -327,6 +328,7 @@ class Objects(Lister):
                 await self._record(recorded, resource, old, old)  # a run now relies on it
                 return old
             await self._check_run(request_info, resource, old, new)
+            # An update that removes the last finalizer of a terminating object deletes it.
             if finished(resource, new) and not finished(resource, old):
                 if dry_run or await self.writer.remove(resource, namespace, old):
                     return new
@@ -398,6 +400,7 @@ class Objects(Lister):
                 request_info.warnings.append(resource.strategy.orphan_warning)
             if options.dry_run or (new is old and not remove):
                 return new, remove
+            # A CustomResourceDefinition stays terminating while finalizers keep its objects.
             if remove and (terminating := await self.hooks.of(resource).before_remove(old)):
                 remove, new = False, terminating
             if not remove:

@@ -1,5 +1,9 @@
 """Records the writes of attached tests, and rejects those that may delete other users' objects.
 
+An attached test runs in a cluster that also has its user's work, and must leave that as it was.
+Its cleanup can undo a creation or an edit from the records, but cannot undo a deletion.  So a run
+may delete only what it has created, or what a controller replaces.
+
 The records are in etcd, like the objects whose earlier values they have, so they survive the test
 and the control plane.  A run has at most one for each object, until its cleanup removes them.
 """
@@ -42,7 +46,7 @@ if TYPE_CHECKING:
 
 # A key continues with the IDs of the run and the object, each followed by a slash.
 PREFIX: Final = "/podwire/runs/"
-# Of one run to one object.
+# The attempts to update a record, and so the concurrent writes of one run to one object.
 MAX_CONCURRENT_WRITES: Final = 100
 
 

@@ -39,6 +39,7 @@ class EtcdStore:
         self._epoch = epoch or Epoch()
         self._client = client
         self._monotonic = monotonic
+        # By lifetime in seconds: a lease's ID, and the monotonic time until which it is reused.
         self._leases: dict[int, tuple[int, float]] = {}
 
     async def load(self, prefix: bytes) -> tuple[list[Stored], int]:
@@ -50,6 +51,7 @@ class EtcdStore:
         return [self._stored(kv) for kv in result.kvs], self._epoch.version(result.revision)
 
     async def _reconcile_epoch(self, kvs: Sequence[KeyValue]) -> None:
+        """Adopt the epoch that is stored among ``kvs``, or store the current one if it is later."""
         if self._epoch.adopt(next((kv.value for kv in kvs if kv.key == EPOCH_KEY), b"")):
             return
         try:
@@ -120,6 +122,7 @@ class EtcdStore:
             yield _changes(watch, self._epoch)
 
     async def _lease(self, ttl_s: int) -> int:
+        """Return a shared lease that lasts at least ``ttl_s``; 0 for keys that do not expire."""
         if not ttl_s:
             return 0
         now = self._monotonic()

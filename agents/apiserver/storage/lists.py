@@ -1,6 +1,7 @@
 """Selects the objects of a list: its revision, and its page.
 
-A continue token names a revision and a key, as upstream's does.  It is valid for as long as the
+All pages of a list must show one revision, however the objects change between the requests.  So a
+continue token names a revision and a key, as upstream's does.  It is valid for as long as the
 objects of that revision are known, from the watch history or from a snapshot.
 """
 
@@ -66,6 +67,7 @@ class ListPages:
                 break
         metadata: Object = {"resourceVersion": str(revision)}
         if 0 < limit == len(found) and found[-1] is not entries[end - 1]:
+            # With a NUL appended, a key becomes the first possible key after it.
             metadata["continue"] = _token(revision, found[-1].key.removeprefix(prefix) + "\0")
             if not selection.selects:
                 metadata["remainingItemCount"] = end - begin - limit
