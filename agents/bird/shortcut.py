@@ -1,9 +1,14 @@
 """BGP sessions between nodes on the shortcut, and how both ends move one to the emulated network.
 
-Every BGP message begins with 0xFF, so other bytes between two messages can be signals.  An end that
-moves restores its emulated socket and sends MOVE, as its last byte on the host's socket; the other
-end answers likewise.  Each writes to the emulated socket only when it has received MOVE, because
-only then does the other socket exist.
+The ends of a session are in different processes, and often only one has a reason to move.  A new
+connection would make the session flap, so the ends agree on the move within the stream.  Every BGP
+message begins with 0xFF, so other bytes between two messages can be signals:
+
+    A  restores its emulated socket, and sends MOVE as its last byte on the host's socket
+    B  receives MOVE, does the same, and continues on its emulated socket
+    A  receives MOVE, and continues on its emulated socket
+
+Each end holds its writes until it has received MOVE, because only then does the other socket exist.
 
 A node that has left the shortcut answers a new connection with REFUSE, so that the next handshake
 meets its firewall.  Sessions with a password or TTL security need the handshake of the host's
@@ -41,6 +46,7 @@ class SignalFinder:
 
     def __init__(self) -> None:
         self._prefix = b""
+        # The bytes of the current message that are still to come, once ``_prefix`` has its length.
         self._rest = 0
 
     def find(self, data: bytes) -> int | None:
@@ -189,6 +195,7 @@ class _Session(MovableTransport):
             self.abort()
 
     def _finish_move(self) -> None:
+        """Continue on the emulated socket after the peer's MOVE, beginning with the held writes."""
         emulated, self._next = self._next, None
         if emulated is None or self.below.is_closing():
             self._next = emulated

@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import MountFields
     from podwire.emulator.userland.shell.files import MemoryFiles
 
+# No image is pulled, so all replaced images report this digest.
 DIGEST: Final = "sha256:" + b"podwire program".hex().ljust(64, "0")
 # Probes and hooks need commands, and nothing tells which ones the replaced image has.  The name
 # selects the largest set of built-in tools, and the user satisfies runAsNonRoot.

@@ -1,7 +1,8 @@
 """Decides what a security context denies to a test's program that replaces an image.
 
-The image may give any of its own files to the user, and may put the user into any group.  Only what
-fails with every ordinary image is denied.
+A test should fail where the program would fail in production, such as on a write to /var/log as a
+user other than root.  But the image is not pulled: it may give any of its own files to the user,
+and may put the user into any group.  So only what fails with every ordinary image is denied.
 """
 
 from __future__ import annotations

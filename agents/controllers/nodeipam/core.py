@@ -76,6 +76,7 @@ class Allocator:
             return Plan()
         taken = _prefixes(text for node in nodes for text in items(node, "spec", "podCIDRs"))
         taken += [subnet for subnets in self._allocated.values() for subnet in subnets]
+        # The search for a free subnet skips these, or an older node could get a newer one's.
         kept = [subnet for pool in self._ranges for _, subnet in pool.reserved]
         kept += [x for node in waiting for pool in self._ranges for x in _wanted(pool, node)]
         actions: list[Action] = []

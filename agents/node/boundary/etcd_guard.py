@@ -76,6 +76,7 @@ class EtcdGuard:
             query.cancel()
 
     def _check(self, transport: asyncio.Transport, relay: Factory) -> None:
+        """Admit or reject a new connection, or pause it while its client's machine decides."""
         ip, port = _end(transport, "peername")
         server_isn, client_isn = transport.get_extra_info(INITIAL_SEQUENCE)
         connection = {
@@ -118,7 +119,11 @@ class EtcdGuard:
     def _is_own(
         self, client: tuple[str, int], server_port: int, client_isn: int, server_isn: int
     ) -> bool:
-        """The initial sequence numbers identify an emulated socket, also behind NAT."""
+        """Return whether the client is one of this node's own programs.
+
+        The initial sequence numbers identify an emulated socket, also behind NAT.  A host program
+        has a real socket, which is found by its address.
+        """
         kernel = self._kernel
         for ns in map(kernel.netns, kernel.netns_names()):
             for socket in ns.sockets.established().values():

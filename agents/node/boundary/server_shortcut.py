@@ -107,7 +107,7 @@ class _OutOfBand(_Direct):
         return self.shortcut.is_impaired(self.remote_ip)
 
     def check_route(self) -> None:
-        """There may be none."""
+        """Do nothing: the node may not have a route to the server yet."""
 
     def move(self) -> None:
         self.abort()

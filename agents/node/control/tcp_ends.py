@@ -114,6 +114,7 @@ async def reset_ends(call: Call, kernel: Kernel) -> None:
 def blackhole_ends(call: Call, kernel: Kernel) -> None:
     """Drop all later segments of the listed sockets, without notifying their programs."""
     paired, unpaired = call.param("paired", list), call.param("unpaired", list)
+    # A paired socket's peer drops the other direction; an unpaired socket has to drop both.
     for ends, blackhole in ((paired, Blackhole.INPUT), (unpaired, Blackhole.BOTH)):
         for key, found in _find(ends, kernel):
             if isinstance(found, HostLink):

@@ -42,7 +42,10 @@ class Activity:
             del self._positions[stream]
 
     def includes(self, packet: Packet) -> bool:
-        """Return whether a packet leaves its sender, and opens, uses or breaks a connection."""
+        """Return whether a packet leaves its sender, and opens, uses or breaks a connection.
+
+        A bare ACK or FIN does not count, nor does data that ends just behind its stream's position.
+        """
         if is_loopback(packet.dst):
             return False
         if packet.proto != TCP or len(packet.data) < packet.header_len + tcp.HEADER_LEN:

@@ -54,7 +54,9 @@ class FlowLog:
         self._flows: dict[tuple[Ends, bool, bool, str], SentFlow] = {}
         # The source address and port of each TCP flow whose SYN was recorded, before any NAT.
         self._opening: set[tuple[int, int]] = set()
+        # False once a flow has exceeded ``MAX_FLOWS``; the verdict then cannot be a miss.
         self.is_complete = True
+        # The longest packet in bytes, before segmentation.
         self.largest = 0
 
     def add(

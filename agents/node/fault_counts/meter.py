@@ -1,5 +1,8 @@
 """Keeps a tally of the packets that each link fault matches on this node.
 
+A test whose fault matches none of its traffic has tested nothing.  The tallies are the evidence
+from which ``cluster/faults/misses.py`` decides that; ``FaultTally`` explains their fields.
+
 A packet counts where the fault applies: at the NIC that sends it, or at a pod's veth.  A fault also
 stops packets that never get there, because it has made ARP fail or a route disappear.  These are
 *stranded*.  Only a client can tell which machine their destination is on, so a tally lists them by
@@ -105,6 +108,7 @@ class Tally:
         self._classify(count, users_packet, connection)
 
     def _classify(self, count: int, users_packet: Packet, remote: Connection | None) -> None:
+        """Count packets as a DNS lookup, or note that they are more than a connection's upkeep."""
         if _is_lookup(users_packet):
             self._lookups[remote] += count
             self._lookup_count += count
@@ -284,6 +288,7 @@ class FaultMeter:
 
     def sent(self, ns: NetNs, data: bytes) -> None:
         """See ``FaultObserver``."""
+        # Flows only serve to detect and explain a miss, so a certain effect ends their recording.
         idle = [each for each in self._tallies.values() if each.may_have_missed]
         if not idle or not ip.has_header(data) or ip.is_later_fragment(data):
             return
@@ -349,6 +354,7 @@ class FaultMeter:
             of_pods = [each for each in lossy if self._keeps_pods_from_arp(each.fault, inner)]
             for tally in of_pods:
                 tally.add_stranded(count, inner)
+            # A fault on pods that explains the drop leaves nothing for the faults between machines.
             for tally in () if of_pods else lossy:
                 has_room = packet.dst in tally.stranded or len(tally.stranded) < MAX_DESTINATIONS
                 if has_room and not tally.fault.involves_pods:

@@ -48,10 +48,10 @@ class Replica(NamedTuple):
 def plan_replicas(
     wanted: int, pods: Iterable[Object], related: Iterable[Object] = ()
 ) -> ReplicaSetPlan:
-    """Difference between ``wanted`` and the active ones among ``pods``.
+    """Return the pods to create or delete so that ``wanted`` of ``pods`` are active.
 
-    ``related`` are all pods of the same application (those of every ReplicaSet of one
-    Deployment): where several share a node, those go first.
+    ``related`` are all pods of the same application (those of every ReplicaSet of one Deployment):
+    where several share a node, those go first.
     """
     active = [pod for pod in pods if is_active(pod)]
     difference = len(active) - wanted

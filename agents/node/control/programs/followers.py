@@ -39,8 +39,10 @@ class _Follower:
     # Both are empty for the first container, whatever runs in it.
     container: str
     rule: str
+    # The last state on which the owner has acted.
     acknowledged: ContainerReport | None = None
-    # Only then does the pod's readiness end with it; ``Cluster.call`` merely follows a container.
+    # Whether the owner has set the container's readiness, which then ends with the owner.
+    # ``Cluster.call`` merely follows a container.
     reports_readiness: bool = False
 
 

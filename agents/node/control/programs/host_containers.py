@@ -105,8 +105,10 @@ class HostContainer(Container):
         super().__init__(**fields)
         self._keeper = keeper
         self._exit: asyncio.Future[int] = asyncio.get_running_loop().create_future()
+        # Whether the keeper waits for "go", which a frozen pod withholds.
         self._awaits_thaw = False
-        self._mounts = 0
+        # The inode by which the program's processes are found; 0 while there are none.
+        self._mount_namespace = 0
         self._is_killed = False
         # The exit code and output of each command that the keeper runs now.
         self._results: dict[int, asyncio.Future[tuple[int, bytes]]] = {}
@@ -127,7 +129,7 @@ class HostContainer(Container):
         try:
             code, output = await result
         except asyncio.CancelledError:
-            if self._mounts:
+            if self._mount_namespace:
                 self._keeper.send(cancel=number)
             raise
         finally:
@@ -142,7 +144,7 @@ class HostContainer(Container):
                 stream = self.stderr if message["stream"] == "stderr" else self.stdout
                 stream.write(message["data"])
         elif "entered" in message:
-            self._mounts = message["entered"]
+            self._mount_namespace = message["entered"]
             self._awaits_thaw = True
             self.set_frozen(self.is_frozen)
         elif "executed" in message:
@@ -153,7 +155,7 @@ class HostContainer(Container):
             if not self.log.closed and not self.rule:
                 self.spawn(self._report_ready(), "container.ready")
         elif "exit" in message:
-            self._mounts = 0
+            self._mount_namespace = 0
             is_ended = self._is_killed or self.stop.is_set()
             self._keeper.send(ended=is_ended)
             if not is_ended and not self.rule:
@@ -170,25 +172,26 @@ class HostContainer(Container):
             self._keeper.send(go=not self._is_killed)
 
     def abandon(self) -> None:
-        """The keeper is gone, so the program must not stay."""
+        """Kill the program and end this run, because its keeper has disconnected."""
         self._kill()
         if not self._exit.done():
             self._exit.set_result(EXIT_KILLED)
 
     @property
     def _gets_signals(self) -> bool:
-        """A pod that was made for the program has no grace period.
+        """Whether the container's end signals the program.
 
-        When it is deleted, it loses its network, and then the program gets SIGHUP.
+        A pod that was made for the program has no grace period.  When it is deleted, it loses its
+        network, and then the program gets SIGHUP.
         """
         return bool(self.rule) or not self._keeper.worker.record.terminating
 
     def _kill(self) -> None:
         if self._gets_signals:
             self._is_killed = True
-            if self._mounts:
-                freezer.kill((self._mounts,), "mnt")
-        self._mounts = 0
+            if self._mount_namespace:
+                freezer.kill((self._mount_namespace,), "mnt")
+        self._mount_namespace = 0
 
     async def start(self) -> None:
         """Have the keeper start the program."""
