@@ -44,7 +44,11 @@ class FaultStage:
         is_arriving: bool = False,
         is_traffic: bool = True,
     ) -> None:
-        """``is_arriving``: the packets enter a pod.  ``is_traffic``: they are not ARP or NDP."""
+        """Prepare a stage that passes surviving packets to ``proceed``, and others to ``discard``.
+
+        With ``is_arriving`` the packets enter a pod.  ``is_traffic`` is False for ARP and neighbor
+        discovery, which skip the queue of a rate limit, or a working neighbor would seem to fail.
+        """
         self._kernel = kernel
         self._links = links
         self.proceed = proceed
@@ -58,6 +62,7 @@ class FaultStage:
         ``mtu`` is that of the next device, if conntrack may have reassembled the packet.
         """
         data, gso_size = sent.data, sent.gso_size
+        # An imagined packet may draw no random number and join no queue.
         if self._kernel.sandbox is not None:
             drop = certain_drop(self._links, len(data))
             if drop is None:

@@ -49,6 +49,7 @@ class ImpairedLink:
         self._rng = rng
         # When the rate limit lets the next packet start.
         self._free_at = 0.0
+        # A heap of the arrival times of the packets in flight, which ``limit`` bounds.
         self._arrivals: list[float] = []
 
     def carry(
@@ -88,7 +89,10 @@ class ImpairedLink:
         return percent > 0 and self._rng.random() * 100 < percent
 
     def _arrival(self, size: int, now: float, *, is_urgent: bool) -> float:
-        """As in netem, the rate follows the delay, so jitter reorders only without a rate."""
+        """Return when a packet of ``size`` bytes arrives, and reserve its time on a limited link.
+
+        As in netem, the rate follows the delay, so jitter reorders only without a rate.
+        """
         link = self.impairment
         if self._chance(link.reorder):
             return now

@@ -62,6 +62,7 @@ class RealSenders:
         self._notify = notify
         self._sent = _Notices()
         self._received = _Notices()
+        # The notices that are on their way, each with the deliveries that wait for it.
         self._held: dict[Tuple, list[Callable[[], None]]] = {}
 
     def of(self, arriving: Tuple) -> int:

@@ -39,12 +39,16 @@ class NewReno:
         self._delivered = self.sent = 0
 
     def set_mss(self, mss: int) -> None:
-        """The path changed (SYN exchanged, PMTU): keep the window in segments."""
+        """Change the segment size, and keep the window's number of segments."""
         self.cwnd = max(mss, self.cwnd * mss // self.mss)
         self.mss = mss
 
     def on_ack(self, acked: int) -> None:
-        """``acked`` new bytes were delivered while the window limited what was sent."""
+        """Grow the window for ``acked`` new bytes; call it only while the window limits sending.
+
+        Up to ``ssthresh`` it grows by each byte, and beyond by one segment for each window.
+        ``_fraction`` carries the remainder of that division to the next ACK.
+        """
         if self.cwnd < self.ssthresh:
             step = min(acked, self.ssthresh - self.cwnd)
             self.cwnd += step
@@ -78,7 +82,7 @@ class NewReno:
         self.cwnd = self.ssthresh
 
     def undo(self) -> None:
-        """The last reduction was needless: nothing was lost."""
+        """Restore the window and the threshold from before a reduction that was needless."""
         self.cwnd = max(self.cwnd, self._prior_cwnd)
         self.ssthresh = max(self.ssthresh, self._prior_ssthresh)
 

@@ -93,7 +93,7 @@ class RttEstimator:
         return True
 
     def doubt(self) -> None:
-        """A retransmission has arrived after its original: keep the backoff until a sample."""
+        """Restore the backoff until the next sample, since a retransmission has proved needless."""
         self.backoff, self._is_doubtful = max(self.backoff, self._ended_backoff), True
 
     def rto(self, *, backs_off: bool = True) -> float:

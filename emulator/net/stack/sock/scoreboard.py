@@ -2,7 +2,12 @@
 
 Counting the segments that overtake another mistakes every reordering for a loss.  So losses are
 detected by time, as in RACK (RFC 8985): data is lost if something that was sent later has been
-delivered, and it is overdue by that round trip plus a reordering window.
+delivered, and it is overdue by that round trip plus a reordering window.  With a window of 5 ms:
+
+     0 ms  A is sent
+     1 ms  B is sent
+    21 ms  B is SACKed after a round trip of 20 ms, so A may be lost or only late
+    25 ms  A is lost, unless its ACK has arrived: 0 + 20 + 5 ms
 
 There are no timestamps, so the ACK of data that was sent twice is ambiguous, and gives no sample of
 the round trip.  A retransmission proves needless if the peer reports a duplicate (RFC 3708), or if
@@ -197,6 +202,7 @@ class Scoreboard:
         wait_s = self._newest_rtt_s + window_s
         first, again, due_at = self._first, self._again, None
         start = max(self._judged, una)
+        # Both queues are in the order of sending, so each scan stops at what is not overdue yet.
         for index in range(bisect_right(first, start, key=_END), len(first)):
             end, sent_at = first[index]
             end = self._overtaken_end(start, end, sent_at)
@@ -238,6 +244,6 @@ class Scoreboard:
         self._again = deque(each for each in self._again if each[0] >= end)
 
     def revive(self, una: int) -> None:
-        """Take what was marked as lost for being in flight again, until more overtakes it."""
+        """Treat what was marked as lost as in flight again, until later data overtakes it."""
         self.lost.clear()
         self._judged, self._newest_at = una, float("-inf")

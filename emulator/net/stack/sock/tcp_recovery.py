@@ -6,9 +6,12 @@ the position ``end``.  ``scoreboard.py`` knows what is delivered and what is los
 ``tcp_send.py`` what to send.
 
 Nothing that is sent later reveals a loss at the tail, so after two round trips without an ACK one
-segment is sent as a probe (RFC 8985 section 7).  A reduction of the congestion window is undone if
-all its retransmissions prove needless, or if the first transmissions fill the holes after all.
-After a timeout, new data gives them the time to do so (F-RTO, RFC 5682).
+segment is sent as a probe (RFC 8985 section 7).
+
+Jitter or a long queue makes data look lost that is only late, and halving the congestion window
+each time would collapse a transfer.  So a reduction is undone if all its retransmissions prove
+needless, or if the first transmissions fill the holes after all.  After a timeout, new data gives
+them the time to do so (F-RTO, RFC 5682).
 """
 
 from __future__ import annotations
@@ -103,14 +106,17 @@ class SendState:
         self.fin_queued = False
         self.nodelay = False
         self.probes_mtu = False  # whatever net.ipv4.tcp_mtu_probing is
+        # The peer's receive window, and the largest that it has offered.
         self.window = 0
         self.max_window = 0
+        # The sequence and ACK numbers of the last window update; older segments cannot change it.
         self.wl1 = self.wl2 = 0
         self.scale = 0  # the peer's window scale
         self.sack_ok = False
         self.board = Scoreboard(iss)
         self.cc = NewReno(mss)
         self.rtt = RttEstimator()
+        # The retransmission timer, or with nothing in flight the persist timer; None if it is off.
         self.rto_at: float | None = None
         # The time of the tail loss probe, or the end of the reordering window if that is awaited.
         self.loss_at: float | None = None
@@ -124,21 +130,27 @@ class SendState:
         self.retransmits = 0  # segments sent again, for ``ss``
         self.recovery = Recovery.OPEN
         self.recover = iss  # SND.NXT when the recovery began
+        # Whether the last reduction may still prove needless, also shortly after its recovery.
         self._is_undoable = False
         # ACKs that may still show that a timeout was too early; new data precedes the last one.
         self._doubts_timeout = 0
+        # Set by the persist timer: send the next segment despite Nagle and silly window avoidance.
         self.push_out = False
+        # None until timeouts suggest a path MTU black hole.
         self._mtu_search: MtuSearch | None = None
+        # Only without SACK: the duplicate ACKs in a row, each of which stands for one segment.
         self._dupacks = 0
+        # Whether the congestion window has held data back; a window that is not used must not grow.
         self._cwnd_limited = False
         self._syn_at = 0.0
+        # The last transmission, from which an idle period is measured.
         self._sent_at: float | None = None
         self.mss = mss
         self.gso_bytes = mss
         self.set_mss(mss)
 
     def set_mss(self, mss: int) -> None:
-        """The largest payload of one packet changed (SYN options, PMTU)."""
+        """Change the largest payload of one packet, after SYN options or a new path MTU."""
         self.mss = mss
         self.cc.set_mss(mss)
         chunks = min(GSO_MAX_SEGMENTS, GSO_MAX_BYTES // (mss + self._segment_headers))
@@ -178,7 +190,7 @@ class SendState:
         self._syn_at = now
 
     def sample_syn(self, now: float) -> None:
-        """The SYN, sent once, was acknowledged."""
+        """Take the first round-trip time from the ACK of a SYN that was sent only once."""
         self.rtt.sample(now - self._syn_at, now, self.una, self.nxt)
 
     # -- what arrives ------------------------------------------------------------------------
@@ -228,6 +240,7 @@ class SendState:
         )
         delivered = board.deliver(una, ack, blocks, now, self.rtt.minimum)
         flight = self.nxt - una
+        # The duplicate of a retransmission has caused this ACK, so it times no first transmission.
         if is_for_resent:
             board.sample_s = -1.0
         if board.sample_s >= 0:
@@ -242,6 +255,7 @@ class SendState:
             delivered = self.mss
         elif board.sample_s >= 0 and board.resent_at(una) > now - board.sample_s:
             self.rto_at = now + self.rtt.rto()  # the retransmission is behind this data in a queue
+        # Most ACKs arrive in order and outside a recovery, and need no loss detection.
         is_usual = not (board.sacked.total or board.resent.total or self._dupacks)
         if is_usual and self.recovery is Recovery.OPEN and not self._is_undoable:
             self._awaits_reordering = False
@@ -264,6 +278,7 @@ class SendState:
         return sack[0] if start < end <= self.nxt and (end <= ack or is_enclosed) else None
 
     def _note_duplicate(self, ack: int, start: int, end: int) -> None:
+        """Handle a D-SACK: the tail loss probe or another retransmission was needless."""
         if ack == self.una:
             self.rtt.doubt()
         if self._probe_was_old and end >= self._probe_end - self.fin_queued:
@@ -368,7 +383,7 @@ class SendState:
     # -- timers ------------------------------------------------------------------------------
 
     def on_loss_timer(self, now: float) -> bool:
-        """The reordering window or the probe timeout has ended; True if a probe is due."""
+        """Handle the end of the reordering window or probe timeout; return whether to probe."""
         self.loss_at = None
         if self.una == self.nxt:
             return False
@@ -381,7 +396,7 @@ class SendState:
         return self._probe_due
 
     def on_timeout(self, *, is_repeated: bool) -> None:
-        """The retransmission timer fired with data in flight: all of it is lost (RFC 6298 5.4)."""
+        """Mark all data in flight as lost, because the timer has expired (RFC 6298 5.4)."""
         was_open = self.recovery is Recovery.OPEN
         if was_open or (self.recovery is Recovery.LOSS and not is_repeated):
             self._begin_recovery(Recovery.LOSS)
@@ -400,7 +415,7 @@ class SendState:
         self.loss_at, self._awaits_reordering = None, False
 
     def on_mtu(self, mss: int) -> None:
-        """The path MTU is smaller: send again in smaller pieces, no congestion (RFC 1191 6.5)."""
+        """Resend all data in flight in smaller segments; that is no congestion (RFC 1191 6.5)."""
         self.set_mss(mss)
         if self._mtu_search is not None:
             self._mtu_search = MtuSearch(mss)
@@ -417,9 +432,9 @@ class SendState:
         self.set_mss(min(mss, BASE_MSS))
 
     def on_persist(self) -> bool:
-        """The persist timer fired; True if the window is shut and a probe is due.
+        """Handle the persist timer; return whether the window is closed and needs a probe.
 
-        Else what fits into the window is sent, however little (RFC 9293 section 3.8.6.2.1).
+        Otherwise, what fits into the window is sent, however little (RFC 9293 section 3.8.6.2.1).
         """
         self.rtt.backoff += 1
         self.rto_at = None

@@ -26,6 +26,7 @@ class Sender(SendState):
         """Return what may be sent now; arms the retransmission or persist timer."""
         chunks: list[Chunk] = []
         last = self.last
+        # After an idle period, the congestion window no longer describes the path (RFC 2861).
         if self._sent_at is not None and self.una == self.nxt < last:
             if (timeouts := (now - self._sent_at) / self.rtt.rto()) > 1:
                 self.cc.on_idle(timeouts)
@@ -52,6 +53,7 @@ class Sender(SendState):
         return chunks
 
     def _poll_mtu_probe(self, chunks: list[Chunk], search: MtuSearch) -> None:
+        """Finish an acknowledged MTU probe, and send the next if the data and the windows allow."""
         if search.size and self.una >= search.end:
             self.set_mss(search.finish_probe(self.mss, self.retransmits))
         size, needed = search.next_size(self.mss), PROBE_NEEDS_SEGMENTS * self.mss
@@ -67,6 +69,7 @@ class Sender(SendState):
             search.size, search.end, search.retransmits = size, self.nxt, self.retransmits
 
     def _poll_lost(self, chunks: list[Chunk], last: int, now: float) -> None:
+        """Retransmit lost data, lowest first, as far as the congestion window allows."""
         lost, cwnd_left = self.board.lost.ranges, self.cc.cwnd - self.pipe()
         if self._doubts_timeout == 1:
             # Only new data leaves the next ACK unambiguous.
@@ -104,6 +107,7 @@ class Sender(SendState):
             self._resend(chunks, max(self.una, self.nxt - self.mss), self.nxt, now)
 
     def _poll_new(self, chunks: list[Chunk], last: int, cwnd_left: int) -> None:
+        """Send new data within ``cwnd_left`` and the peer's window, avoiding small segments."""
         mss = self.mss
         end = last - self.fin_queued
         usable = self.una + min(self.window, self.max_flight) - self.nxt
