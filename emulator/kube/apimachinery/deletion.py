@@ -22,7 +22,10 @@ _FINALIZERS: Final = {"Foreground": "foregroundDeletion", "Orphan": "orphan"}
 
 
 class Deletion(NamedTuple):
-    """``obj`` is what the response shows; unless it is removed or the old one, it is stored."""
+    """The result of a DELETE; ``obj`` is what the response shows.
+
+    Unless ``remove`` is set, ``obj`` is stored.  If it is the old object itself, nothing changes.
+    """
 
     remove: bool
     obj: Object

@@ -186,11 +186,12 @@ def prepare_update(
     is_given: bool = False,
     now: float = 0.0,
 ) -> Object:
-    """The object to store when ``old`` is replaced by ``new``; neither is changed.
+    """Return the object to store when ``old`` is replaced by ``new``.
 
     ``new`` is of the subresource's kind, or of the resource's own.  The result may share parts with
-    ``old``.  Of a ``new`` one that ``is_given``, those members are used up that are not those of
-    ``old``.  ``now`` is for the times in a status.  Raises StatusError 400, 409 or 422.
+    ``old``, which is never changed.  ``new`` is copied, unless it ``is_given``: the caller then
+    gives up those of its members that are not also those of ``old``.  ``now`` is for the times in a
+    status.  Raises StatusError 400, 409 or 422.
     """
     strategy, had = resource.strategy, old["metadata"]
     part = resource.subresource(subresource) if subresource else None
@@ -207,6 +208,7 @@ def prepare_update(
         # The rest stays as it is.
         new = {member: new[member] for member in ("metadata", "status") if member in new}
     out = _with_identity(resource, new, old, is_given=is_given)
+    # A view such as ``scale`` has become the whole object by now, and is validated like it.
     is_ordinary = part is None or part.show is not None
     if is_ordinary:
         _prepare_ordinary(resource, out, old)
@@ -318,7 +320,7 @@ def _check_version(resource: ResourceType, new: Object, old: Object) -> None:
 
 
 def _new_finalizers(meta: Object, had: Object) -> list[FieldError]:
-    """Finalizers can only be added before the deletion."""
+    """Return an error if an update adds a finalizer to an object that is being deleted."""
     known = had.get("finalizers") or []
     extra = sorted(f for f in meta.get("finalizers") or [] if f not in known)
     if not extra or not had.get("deletionTimestamp"):
@@ -340,7 +342,7 @@ def _immutable(fields: Iterable[Immutable], new: Object, old: Object) -> list[Fi
 
 
 def _intent(resource: ResourceType, obj: Object) -> Object:
-    """Everything a user asks for; a status without a subresource is a field like others."""
+    """Return the parts whose change raises the generation; a status subresource is not one."""
     left_out = ["metadata", "kind", "apiVersion"]
     if resource.subresource("status") is not None:
         left_out.append("status")

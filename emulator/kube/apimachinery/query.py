@@ -34,7 +34,7 @@ def _text(values: list[str]) -> str:
 
 
 def _boolean(values: list[str]) -> bool:
-    """Everything but "0" and "false" is true, also "True" and an empty value."""
+    """Parse a flag: everything but "0" and "false" in any case is true, also an empty value."""
     return values[0].lower() not in ("0", "false")
 
 

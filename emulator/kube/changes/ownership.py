@@ -1,7 +1,11 @@
 """Decides which objects belong to a test, and whose work a deletion would take with it (pure).
 
-An owner reference alone does not make an object the test's: a ReplicaSet adopts the user's pod,
-and the user may name the test's object as an owner.  The garbage collector would delete both.
+An owner reference alone does not make an object the test's: a ReplicaSet adopts the user's pod, and
+the user may name the test's object as an owner.  The garbage collector would delete both.
+
+So a test owns only what it has created, and what controllers have *generated* for that.  No field
+records the difference, so it is inferred: a generated object is not older than its controller, and
+has the name or label that the controller would give it, or else no trace of kubectl or Helm.
 """
 
 from __future__ import annotations
@@ -68,6 +72,7 @@ def with_derived(
 
 
 def _is_written_by_hand(obj: Object) -> bool:
+    """Return whether kubectl or Helm has written an object."""
     return any(key.startswith(("kubectl", "helm/", LAST_APPLIED)) for key in marks_of(obj))
 
 

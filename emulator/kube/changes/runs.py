@@ -53,7 +53,11 @@ class Record:
         return self.before is None
 
     def followed_by(self, old: Object | None, new: Object) -> Record:
-        """Add a write, given as the object before and after it."""
+        """Return the record after another write, given as the object before and after it.
+
+        Undoing the earlier writes in ``old`` gives the object without the run, including the
+        changes that others have made in between.
+        """
         earlier = marks_of(old or {})
         caused = {key: mark for key, mark in marks_of(new).items() if earlier.get(key) != mark}
         record = replace(self, writes={**self.writes, **caused})

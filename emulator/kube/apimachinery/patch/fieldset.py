@@ -2,7 +2,11 @@
 
 A set is a tree.  Its keys are ``f:name`` for a member, ``k:{"name":"c"}`` for an item of a keyed
 list, and ``v:"x"`` for an item of a set.  A node without children is in the set; one with children
-is in it only if it has the key ``.``.  Results share nodes with the arguments, which never change.
+is in it only if it has the key ``.``.  This set has the labels and the label app, but not metadata:
+
+    {"f:metadata": {"f:labels": {".": {}, "f:app": {}}}}
+
+Results share nodes with the arguments, which never change.
 """
 
 from __future__ import annotations

@@ -46,6 +46,7 @@ class FieldType:
         self.has_members = code[0] in "@{x" and not is_atomic
         self.has_items = code[0] == "[" and field.list_type in ("map", "set")
         self.is_granular = self.has_members or self.has_items
+        # Whether a member that the struct does not declare is an error.
         self.is_closed = struct is not None and not struct.is_open
         # Go writes some fields even if they are empty, and omits others.
         self.is_always_written = field.is_always_written
@@ -185,7 +186,7 @@ def _why_without_key(item: Any, type_: FieldType) -> str:
 
 
 def _in_go(value: Any) -> str:
-    """``%v``."""
+    """Format a value as Go's ``%v`` does."""
     if isinstance(value, dict):
         return f"map[{' '.join(f'{key}:{_in_go(each)}' for key, each in sorted(value.items()))}]"
     if isinstance(value, list):

@@ -1,5 +1,14 @@
 """Server-side apply, and the ownership of fields that it relies on.
 
+Several clients write one object.  A field that a manifest lacks may be one that its author has
+removed, or one that another client has set.  So the object records which manager owns each field:
+
+    write                          replicas   owner
+    A applies replicas: 2          2          A
+    B updates replicas to 5        5          B
+    A applies replicas: 2          5          B      409 Conflict, unless A forces it
+    A applies without replicas     5          B      it would be removed if only A owned it
+
 An Update takes over what it changed.  An Apply owns what its manifest names, releases what the
 manifest no longer names (and removes it unless it has another owner), and conflicts where it would
 change what another manager owns.
@@ -73,7 +82,7 @@ def _without(fields: Fields, path: tuple[str, ...]) -> Fields:
 def _taken_over(
     resource: ResourceType, live: Object, type_: FieldType, now: str, *subresources: str
 ) -> Managers:
-    """Return the entries of an object that has none."""
+    """Return entries that give all fields of an untracked object to ``BEFORE_FIRST_APPLY``."""
     everything, _ = typed.compare({}, live, type_)
     out: Managers = {}
     for subresource in subresources:
@@ -93,6 +102,7 @@ def record_update(
 ) -> None:
     """Note in ``new`` who changed what against ``old`` (None: who created it)."""
     type_ = type_of(resource.schema, shapes)
+    # A client can replace the entries by sending others, or reset them with an empty entry.
     given = None if manager.subresource else new["metadata"].get("managedFields")
     owners = managers.stored(old)
     # The metadata of a custom resource loses an empty list when it is decoded.
@@ -113,6 +123,7 @@ def record_update(
         changed, removed = typed.compare(before, new, type_)
         changed = _ownable(changed, resource, manager.subresource)
         if manager.subresource == "scale":
+            # A Scale knows only the owners of its count, so a count without an owner gets none.
             removed = union(changed, removed)
             changed = changed if _is_nonzero(changed, new) and _has_owner(changed, owners) else {}
         own = managers.fields_of(owners, manager)
@@ -125,7 +136,7 @@ def record_update(
 
 
 def _is_nonzero(count: Fields, obj: Object) -> bool:
-    """Return whether an object's Scale has the count.  It also knows only that field's owners."""
+    """Return whether the replica count is not 0; a Scale omits 0, which then has no owner."""
     return any(dig(obj, *(key[2:] for key in path)) for path in fieldset.paths(count))
 
 
@@ -162,6 +173,7 @@ def apply(
     previous = owners.pop(manager.identity(), {})
     others = {**owners}
     merged = typed.merge(live, manifest, type_)
+    # The manifest has dropped fields, which go unless another manager owns them.
     if difference(last := previous.get("fieldsV1", {}), wanted):
         owned = wanted
         for raw in owners.values():
@@ -180,6 +192,7 @@ def apply(
         _check_nulls(resource, live, out, subresource, type_)
     if manager.name == lastapplied.KUBECTL:
         lastapplied.follow(out, manifest)
+    # A repeated apply keeps its time, so that the object stays equal and is not written.
     is_same = (merged == live and not omitted) or (
         wanted == last and owners == others and _has_no_effect(resource, live, out, manager, type_)
     )
@@ -265,6 +278,8 @@ def _check_conflicts(
     manager: Manager,
     type_: FieldType,
 ) -> None:
+    """Raise StatusError 409 if an apply changes fields that other managers own."""
+    # kubectl may take over the fields of its own client-side apply.
     if manager.name == lastapplied.KUBECTL and _has_owner(changed, owners):
         changed = difference(changed, lastapplied.client_side_fields(resource, live, type_))
     conflicts = {

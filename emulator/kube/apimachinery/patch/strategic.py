@@ -41,6 +41,7 @@ def apply(target: Any, patch: Any, type_name: str, shapes: Shapes) -> Object:
 
 
 def _merge(target: Object, patch: Object, shape: TypeShape | None, shapes: Shapes) -> Object:
+    """Return a map after its patch: a null removes a member, and maps and lists are merged."""
     if DIRECTIVE in patch:
         if patch[DIRECTIVE] not in ("replace", "delete"):
             raise PatchError(f"unknown patch type: {patch[DIRECTIVE]} in map")
@@ -49,6 +50,7 @@ def _merge(target: Object, patch: Object, shape: TypeShape | None, shapes: Shape
     out = _retained(target, patch) if RETAIN_KEYS in patch else {**target}
     for key, value in patch.items():
         name = key.removeprefix(SET_ORDER)
+        # A list with an order is merged at its ``$setElementOrder``, and deletions come last.
         if key == RETAIN_KEYS or key.startswith(DELETE_FROM) or SET_ORDER + key in patch:
             continue
         field = (shape.field(name) if shape is not None else None) or _UNKNOWN
@@ -96,6 +98,7 @@ def _with_order(
         raise PatchError("invalid patch format of setElementOrder list")
     remaining = (_identity(each, key) for each in order)
     named = (_identity(each, key) for each in items if not _is_directive(each))
+    # ``in`` consumes the iterator, so this checks that the items are a subsequence of the order.
     is_in_order = all(each in remaining for each in named)
     kept = [each for each in items if not _is_directive(each) or each[DIRECTIVE] != "delete"]
     if kept and _is_directive(kept[-1]):  # upstream also wants a place for it

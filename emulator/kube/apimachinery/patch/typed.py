@@ -1,5 +1,10 @@
 """Compares, merges and prunes objects by their types (structured-merge-diff, typed).
 
+JSON alone does not show what has an owner: ``containers`` is merged by name, but ``args`` is
+replaced as a whole.  So each function walks a value together with its ``FieldType``.  Upstream
+compares objects after Go has encoded them, so the types also say which empty fields Go omits, and
+which it always writes.
+
 No function changes its arguments, and results share values with them.
 """
 
@@ -107,6 +112,7 @@ def compare(
         changed, removed = _compare_items(before or [], after or [], type_, is_applied)
     else:
         changed, removed = _compare_members(before or {}, after or {}, type_, is_applied)
+    # The value itself has changed if it is a scalar, is atomic, or has another type now.
     if not (before or after) or old is not before or new is not after:
         changed[SELF] = {}
     return changed, removed
