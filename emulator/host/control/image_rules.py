@@ -46,6 +46,7 @@ class ImageRule(NamedTuple):
         return in_namespace and self.container in names and self._names(container.get("image", ""))
 
     def _names(self, image: str) -> bool:
+        """Return whether an image has the rule's repository suffix, and its version if any."""
         try:
             wanted, found = Reference.parse(self.image), Reference.parse(image)
         except UsageError:
@@ -59,7 +60,7 @@ class ImageRule(NamedTuple):
 
     @property
     def precedence(self) -> tuple[int, ...]:
-        """Of the rules that select a container, the most specific one gets it."""
+        """A sort key by which the most specific of the rules for a container is the largest."""
         return (
             "/" in self.container,
             bool(self.container),

@@ -30,6 +30,7 @@ class Denials:
     def __init__(self, access: FileAccess, mounts: Sequence[Mount]) -> None:
         self._access = access
         self._volumes = {each.path for each in mounts if not each.shows_host}
+        # The file systems of the host and of volumes, on which ``apply`` must not change a mode.
         self._shared_devices = _devices_of(
             [*access.closed_directories, *(each.source for each in mounts)]
         )
@@ -54,13 +55,14 @@ def _devices_of(paths: Iterable[str]) -> set[int]:
 
 
 def _make_unreadable(path: str) -> None:
+    """Cover a file with an empty one of mode 0, which leaves its own mode unchanged."""
     os.close(os.open(_UNREADABLE, os.O_CREAT | os.O_EXCL | os.O_WRONLY, 0))
     calls.mount(_UNREADABLE, path, flags=calls.MS_BIND)
     os.remove(_UNREADABLE)
 
 
 def _close_volume(path: str) -> None:
-    """Other containers share its mode, so make it read-only, except for its present entries."""
+    """Make a volume read-only except for its entries; a new mode would affect other containers."""
     for entry in list(os.scandir(path)):
         if not entry.is_symlink():
             with contextlib.suppress(FileNotFoundError):  # another container has just removed it

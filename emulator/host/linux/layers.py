@@ -1,5 +1,8 @@
 """Gives a host program the writable layer or the read-only root of a container.
 
+The host's files stand for the image of such a program.  As in a container, what it writes outside
+its volumes must end with it, so that a test notices a forgotten volume.
+
 All of the host's mounts become read-only first, and overlays then make directories writable again.
 Where the kernel allows no overlay, a write therefore fails instead of changing the host's files.
 """
@@ -39,7 +42,7 @@ MAX_LAYER_BYTES: Final = 2 << 30
 # An overlay cannot include other mounts, so a directory that has some gets one for each of its
 # subdirectories.  From this depth on, as in /var/lib/docker, that could take thousands.
 MAX_DEPTH: Final = 3
-# Of the entries of a temporary directory that the program shares with the test.
+# The most entries of one temporary directory that the program shares with the test.
 MAX_SHARED: Final = 100
 # The size of /dev/shm under containerd.
 MAX_SHARED_MEMORY_BYTES: Final = 64 << 20
@@ -73,6 +76,7 @@ def container_root(mounts: Sequence[Mount], access: FileAccess) -> Generator[Non
                 sources[mount] = layer.open_overlay(mount.path, lower)
         overlays.add_mounts(dict(sorted(sources.items())))
     yield
+    # Denials create files and change modes, so the read-only mounts are protected after them.
     denials.apply()
     _protect([each for each in _mount_points() if mount_of(mounts, each).is_read_only])
     os.chdir(working_directory)

@@ -127,6 +127,7 @@ class MemoryFiles:
         mounts.  ``user`` performs all operations, also those in mounted volumes.
         """
         self.user = user
+        # False for root with its usual capabilities, whose operations skip the permission checks.
         self._is_restricted = user.is_restricted
         self._writable = None if writable is None else tuple(writable)
         self._clock = clock
@@ -136,6 +137,7 @@ class MemoryFiles:
         self._files = FileTable(files)
         self._generated: Mapping[str, Callable[[], bytes]] = dict(generated or {})
         self._directories = PathTable[None](dict.fromkeys(("/", *directories)))
+        # By mount point: the volume, the path in it, and whether it is read-only.
         self._mounts: dict[str, tuple[MemoryFiles, str, bool]] = {}
         self._limit = limit
 
@@ -229,7 +231,7 @@ class MemoryFiles:
         return volume._opened(), normalize(f"{base}/{name[len(best) :]}"), read_only
 
     def _opened(self) -> MemoryFiles:
-        """These files, on demand."""
+        """Return this file system; ``KeptFiles`` first loads its files from the disk."""
         return self
 
     def _is_protected(self, name: str) -> bool:

@@ -1,6 +1,7 @@
 """Decides who may use the rules of an Ingress; pure.
 
-A restriction has its effect, or its rules are closed: they keep their paths, so that no broader
+Ignoring a restriction that is not emulated would admit clients that production rejects.  So a
+restriction has its effect, or its rules are *closed*: they keep their paths, so that no broader
 rule gets their requests, and respond with 503, as ingress-nginx does for an invalid restriction.
 """
 
@@ -82,11 +83,14 @@ class Closure(NamedTuple):
 class Access(NamedTuple):
     """Who may use a rule; ``users`` is the file of basic authentication, None without that."""
 
+    # Addresses and CIDRs of clients; an empty ``allowed`` admits all that are not denied.
     allowed: tuple[str, ...] = ()
     denied: tuple[str, ...] = ()
     users: bytes | None = None
     realm: str = ""
+    # ``satisfy any``: an allowed address or a password is enough.
     needs_only_one: bool = False
+    # If set, no client is served, and the other fields do not matter.
     closure: Closure | None = None
 
 

@@ -73,7 +73,10 @@ def _parse(
 
 
 def _is_emulated(rule: Rule, *, denies: bool) -> bool:
-    """Host names never match, so they may only be in a rule that grants access."""
+    """Return whether a rule can be enforced; ``denies`` says that a match rejects the client.
+
+    Host names never match, so they may only be in a rule that grants access.
+    """
     match rule.name, rule.args[rule.is_negative :]:
         case "require", ("all", "granted" | "denied") | ("local",) | ("method", _, *_):
             return True
@@ -109,7 +112,10 @@ def _applies(rule: Rule, method: str) -> bool:
 
 
 def _verdict(rule: Rule, client: str, method: str) -> bool | None:
-    """None is neutral: a negative rule can deny access, but never grants it."""
+    """Return whether a rule grants access, or None if it is neutral.
+
+    A negative rule can deny access, but never grants it.
+    """
     verdict: bool | None
     if rule.name in _CONTAINERS:
         needs_all = rule.name == "requireall"
@@ -117,6 +123,7 @@ def _verdict(rule: Rule, client: str, method: str) -> bool | None:
             _verdict(each, client, method) if _applies(each, method) else needs_all or None
             for each in rule.rules
         ]
+        # One denial decides ``<RequireAll>``, and one grant decides the other containers.
         decisive = not needs_all
         verdict = next((each for each in (decisive, not decisive) if each in verdicts), None)
     else:
@@ -138,6 +145,7 @@ def _matches(condition: Sequence[str], client: str, method: str) -> bool:
 
 
 def _is_allowed(rules: Sequence[Rule], client: str) -> bool:
+    """Evaluate ``Allow`` and ``Deny``; if both or neither match, the later in ``Order`` wins."""
     allows, denies = (
         any("all" in each.args or _is_in(client, each.args) for each in rules if each.name == name)
         for name in ("allow", "deny")
@@ -147,7 +155,7 @@ def _is_allowed(rules: Sequence[Rule], client: str) -> bool:
 
 
 def _is_among(method: str, names: Iterable[str]) -> bool:
-    """GET and HEAD count as one method."""
+    """Return whether a method is in a list, where GET and HEAD count as one."""
     method, *others = (each.upper().replace("HEAD", "GET") for each in (method, *names))
     return method in others
 
