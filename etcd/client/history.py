@@ -48,6 +48,7 @@ class History:
         self.on_replaced: list[Callable[[], None]] = []
         self._reason, self._is_logged = "", False
         self._cluster_id = self._revision = 0
+        # The newest put and the newest deletion that were seen; ``find_break`` looks for both.
         self._put: KeyValue | None = None
         self._deleted: KeyValue | None = None
 
@@ -115,6 +116,7 @@ class History:
     @contextlib.asynccontextmanager
     async def unbroken(self) -> AsyncIterator[None]:
         """Run the body; at a replacement, cancel it and raise HistoryReplacedError."""
+        # A timeout without a deadline serves as a cancel scope, which ``interrupt`` expires.
         generation, scope = self.generation, asyncio.timeout(None)
 
         def interrupt() -> None:
@@ -133,6 +135,7 @@ class History:
 
 
 async def _find_break(read: Read, seen: Position, change: Change) -> str:
+    """Check one change against its key's current state, and against the past only if necessary."""
     now = await read(pb.RangeRequest(key=change.key))
     if reason := find_break(seen, Position(now.header.cluster_id, now.header.revision)):
         return reason
