@@ -17,15 +17,17 @@ if TYPE_CHECKING:
 
 # The kubelet shows no more of a probe's output.
 MAX_OUTPUT_BYTES: Final = 10 * 1024
-# At a time; a container has three probes and two hooks.
+# The commands that may run concurrently; a container has three probes and two hooks.
 MAX_COMMANDS: Final = 32
 
 
 class _Running(NamedTuple):
-    """``output`` and ``failure`` are descriptors of anonymous files."""
+    """A command that has not been reaped yet."""
 
+    # What the node's messages call it.
     number: int
     pid: int
+    # Descriptors of anonymous files: for what it prints, and for why it could not be executed.
     output: int
     failure: int
 

@@ -99,11 +99,13 @@ class RecordKeeper:
             await asyncio.sleep(RETRY_S)
 
     async def _reconcile(self, client: EtcdClient, env: RoleEnv) -> None:
+        """Check the stored record, and write the current one; raises UsageError on a conflict."""
         spec, known = self._spec, self._record
         stored = await read_cluster_record(client)
         decision = check_record(stored, spec)
         if stored is not None and not stored.id and spec.system_pods and spec.installs_network:
             await spec.network.mark_supplied(client, env)
+        # etcd's cluster keeps its ID, and an etcd without one continues the cluster that runs here.
         identity = (stored and stored.id) or (known and known.id) or os.urandom(16).hex()
         if known is not None and identity != known.id:
             env.log.warning("etcd now has the objects of another cluster, whose settings fit")

@@ -72,6 +72,7 @@ class NetworkChoice(ControlPlaneNetwork):
         self.name = name
         self._candidates = candidates
         self._switch_nodes = switch_nodes
+        # The networks whose DaemonSet or operator exists; ``name`` runs even if there is none.
         self._installed: list[str] = []
 
     @property
@@ -131,6 +132,7 @@ class NetworkChoice(ControlPlaneNetwork):
         return RestClient(config.admin or config.controllers, user_agent=CONTROL_PLANE_AGENT)
 
     async def _switch(self, chosen: str, env: RoleEnv) -> None:
+        """Replace the system pods, and restart the nodes with another network until that works."""
         env.log.info("%s is installed, and replaces the pod network %s", chosen, self.name)
         # kube-proxy reads the range of pods when its node restarts.
         pods = self._candidates[chosen].config.system_pods

@@ -66,7 +66,11 @@ class Connection(NamedTuple):
 def _near_connections(
     listed: Mapping[str, TcpEnds], has_far: bool
 ) -> Iterator[list[tuple[str, TcpEnd]]]:
-    """Yield the known sockets of each connection of a link, each with its machine."""
+    """Yield the known sockets of each connection of a link, each with its machine.
+
+    Behind NAT, the peer's socket has another key than the inverse of this one.  So the key is
+    followed through the nodes' translations until a socket with its inverse is found.
+    """
     ends = {(*end["key"],): (name, end) for name, each in listed.items() for end in each["ends"]}
     translated: dict[Key, Key] = {}
     for each in listed.values():

@@ -1,9 +1,12 @@
 """Takes kube-proxy's random choice of an endpoint out of the verdict on a fault.
 
-A new connection to a Service could have gone to any of its endpoints.  A lookup only accompanies
-the test's traffic, so it counts only if the fault is about DNS, or affects every DNS pod.  If the
-fault affects only some, it may have stopped the lookup, which then stands for the connection that
-would have followed.  Everything here is pure.
+With a fault on one of two replicas, a request reaches the other one half of the time, and the test
+must not fail for that.  So a new connection to a Service counts for all of its endpoints.
+
+Conversely, a DNS lookup that happens to pass a misplaced fault must not hide the miss.  So a lookup
+counts only if the fault is about DNS, or affects every DNS pod.  If the fault affects only some, it
+may have stopped the lookup, which then stands for the connection that would have followed.
+Everything here is pure.
 """
 
 from __future__ import annotations
@@ -96,6 +99,7 @@ class Choices:
             yield self._redirected(connection, End("", "", ""))  # outside the cluster
             return
         paths = [*self._to_endpoints(connection, service)]
+        # A name that begins with a pod's name leads only to that pod.
         own = f"/{hostname.partition('.')[0]}"
         yield from [each for each in paths if each.server.pod.endswith(own)] or paths
 

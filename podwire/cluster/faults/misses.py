@@ -1,8 +1,16 @@
 """Decides whether a fault of a test has had an effect, and explains one that has had none.
 
-A fault can have its effect without touching a packet of the user's: it may cause a detour or a
-failover, or another fault may stop the packets before it.  A fault has missed only if the record
-rules all of that out.  Everything here is pure.
+A test that partitions node-1 from node-2 passes without testing anything if its pods both run on
+node-3.  Such a *miss* fails the test.  But a sound test must still pass, and counting the matched
+packets is wrong in both directions:
+
+- A fault can have its effect without touching a packet of the user's: it may cause a detour or a
+  failover, or another fault may stop the packets before it.
+- It can match packets without any effect: those of an idle connection, or a DNS lookup that went
+  through it by chance.
+
+So a fault has missed only if the record rules out every way to an effect, and an incomplete record
+never gives a miss.  Everything here is pure.
 """
 
 from __future__ import annotations
@@ -99,6 +107,7 @@ class Effects:
     """What happened during one fault; ``kind`` is the name of its method."""
 
     kind: str
+    # The fault as messages name it.
     text: str
     faults: Sequence[Fault] = ()
     # Only for ``mtu`` and ``sysctl``: the machine, and its new MTU.
@@ -112,12 +121,14 @@ class Effects:
     # The link fault or the watch whose tallies in the ledger have the traffic.
     scope: LinkFault | None = None
     ledger: Ledger = field(default_factory=Ledger)
+    # In Unix seconds, like the times in the conditions of pods.
     began_at: float = 0
     duration_s: float = 0
     # The kinds of the faults that were active during some of that time.
     others: set[str] = field(default_factory=set[str])
     # The machines, and the keys of the pods, in which the test has started a command.
     commands: set[str] = field(default_factory=set[str])
+    # Whether the test has run diagnosis during the fault, which is enough if it has no programs.
     was_diagnosed: bool = False
     # Whether the test has programs of its own, and the keys of the pods with served code.
     has_programs: bool = True
@@ -226,10 +237,12 @@ class _Case:
         self._status = status
         self._fault = traffic.fault
         self._choices = Choices(traffic, effects.endpoints, status)
+        # The paths that count, and with them those that kube-proxy could have chosen instead.
         self._paths = self._choices.taken
         self._possible_paths = [*self._paths, *self._choices.alternatives]
         self._pods = [each for each in effects.pods if not has_ended(each)]
-        # The sockets of a pod on its node's network can look like those of daemons.
+        # The cluster's own packets count if the test has no programs, or has a pod on its node's
+        # network, whose sockets can look like those of daemons.
         self._counts_cluster = not effects.has_programs or any(
             each["spec"].get("hostNetwork") and is_users(key_of(each)) for each in self._pods
         )
@@ -248,18 +261,22 @@ class _Case:
         return self._of_incident(first) if isinstance(first, Incident) else self._of_link()
 
     def _missed(self, reason: str, remedy: str) -> Miss:
+        """Return a miss; if the test has sent nothing at all, the remedy is to send something."""
         return Miss(reason, self._explained(remedy) if self._traffic.paths else _SEND_TRAFFIC)
 
     def _explained(self, remedy: str) -> str:
         return f"{remedy}.\n{_LOOKUPS}" if self._choices.has_ignored_lookups else remedy
 
     def _of_link(self) -> Miss | None:
+        """Evaluate a link fault by the packets that it has matched, and by its indirect effects."""
         effects, fault, impairment = self._effects, self._fault, self._fault.impairment
         count = effects.ledger.count(fault)
         lookups = effects.ledger.lookups(fault)
+        # ``Choices`` has kept the lookups among the paths only if they count.
         ignored = 0 if any(each.is_dns for each in self._paths) else lookups
         packets = (count.packets or 0) - ignored
         is_noticeable = not packets or impairment.chance >= MIN_EXPECTED
+        # A test without programs is about the cluster's own traffic.
         if not effects.has_programs and is_noticeable and self._carries_cluster_traffic():
             return None
         if self._has_failed_probes() or self._has_isolated_pods():
@@ -272,6 +289,7 @@ class _Case:
         miss = self._of_matched(packets)
         if packets and miss is None:
             return None
+        # Few or no packets may be the effect itself, if the traffic has avoided the link.
         if self._may_have_diverted_traffic(has_matched=is_active):
             return None
         if is_active:
@@ -418,6 +436,7 @@ class _Case:
         )
 
     def _of_pods(self, process: ProcessFault) -> Miss | None:
+        """Evaluate a freeze or slowdown of pods by whether a request or work has reached them."""
         if self._counts_cluster and (not self._traffic.paths or self._has_probes()):
             return None
         is_reached = any(map(self._is_between_sides, self._possible_paths))
@@ -451,6 +470,7 @@ class _Case:
         )
 
     def _of_machines(self, process: ProcessFault) -> Miss | None:
+        """Evaluate a fault of whole machines by the test's traffic and pods that use them."""
         if self._uses_machines() or (process.kind != SLOW and self._may_be_not_ready()):
             return None
         pods = {*filter(is_users, self._hosted())}
@@ -464,6 +484,7 @@ class _Case:
         )
 
     def _of_setting(self) -> Miss | None:
+        """Evaluate a new MTU or sysctl of a node; an MTU that all packets fit has no effect."""
         effects = self._effects
         if not self._uses_machines():
             remedy = "Name a node of one of those paths, or place the pods with node="

@@ -1,6 +1,8 @@
 """Turns the flows in the nodes' tallies into the paths that the user's traffic took.
 
-Everything here is pure.
+One connection can appear several times: before and after NAT on its client's node, and as replies
+on its server's.  The verdict and its message need it once, with the pod and the machine of each
+end.  Everything here is pure.
 """
 
 from __future__ import annotations
@@ -43,6 +45,7 @@ class Path(NamedTuple):
     flow: SentFlow
     client: End
     server: End
+    # From the client to the server, and back.
     forward: bool
     backward: bool
 
@@ -170,12 +173,14 @@ def listed(texts: Iterable[str], noun: str) -> list[str]:
 def _without_repeats(flows: Sequence[tuple[str, SentFlow]]) -> list[tuple[str, SentFlow]]:
     """Keep one view of each flow: the client's, after NAT, unless only the server has one."""
     requests = [(name, flow) for name, flow in flows if not flow["is_reply"]]
+    # A request that was seen before NAT names a Service, so a view with the real server wins.
     translated = {(name, _dialed(flow)) for name, flow in flows if flow["dialed"] != flow["server"]}
     requests = [
         (name, flow)
         for name, flow in requests
         if flow["dialed"] != flow["server"] or (name, _dialed(flow)) not in translated
     ]
+    # A reply stays only if no request names its server, or if it has displaced its request above.
     servers = {(flow["server"], flow["port"]) for _, flow in requests}
     unseen = translated - {(name, _dialed(flow)) for name, flow in requests}
     unseen &= {(name, _dialed(flow)) for name, flow in flows if not flow["is_reply"]}

@@ -111,6 +111,7 @@ def decide(stored: Mapping[str, object], wanted: Settings) -> Decision:
         if setting.reason and stored.get(path) not in (None, setting.value)
     ]
     if conflicts:
+        # A leading setting changes the defaults of others, so their conflicts would only mislead.
         leading = [conflict for conflict in conflicts if conflict.wanted.leads]
         return Decision(Verdict.REFUSE, stored, tuple(leading[:1] or conflicts))
     settings = {**stored, **values_of(wanted)}

@@ -1,7 +1,9 @@
 """Lists the settings that a cluster's stored state depends on, and why; the module is pure.
 
-Components read every other setting anew at each start, so a restart applies it.  The values are
-those of the cluster file and are kept in etcd, so their form must not change between releases.
+A restart with another ``serviceCIDR`` would leave the stored Services outside their range, so it
+must be rejected.  Components read every setting that is not listed here at each start, so a restart
+applies it.  The values are those of the cluster file and are kept in etcd, so their form must not
+change between releases.
 """
 
 from __future__ import annotations
@@ -86,7 +88,10 @@ def pod_range_path(network: str, version: int) -> str:
 
 
 def _routed_settings(spec: ClusterSpec) -> Settings:
-    """Spines, other routers and the properties of links are in no object, so they can change."""
+    """Return the stored settings of a routed cluster.
+
+    Spines, other routers and the properties of links are in no object, so they can change.
+    """
     racks = () if spec.fabric is None else spec.fabric.layout.racks
     pools = ",".join(map(str, spec.balancer_pools)) if spec.balancer_mode == "bgp" else ""
     peers = "the nodes' addresses and BGP peers are stored"
