@@ -55,6 +55,7 @@ class WatchedMachine:
         self.error = ""
         # The loop's time when ``state`` was read.
         self.read_at = -math.inf
+        # The counters in the last report, and their time.
         self.reading: Reading | None = None
         # Whether ``state`` is known to be out of date.
         self.has_changed = True

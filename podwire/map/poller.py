@@ -99,9 +99,10 @@ class Poller:
         self._clock = clock
         self._schedule = Schedule(slowdown)
 
-        # The sources, the event by which they end a pause, and whether they need a poll.
+        # A source sets the first to end a pause, and the second if new rates are not enough.
         self._is_woken = asyncio.Event()
         self._needs_poll = False
+        # Set by ``refresh``, which also skips the least interval between polls.
         self._is_refreshing = asyncio.Event()
         self._status = WatchedStatus(status, group, self._changed)
         self._objects = shared_objects or WatchedObjects(api)
@@ -198,6 +199,7 @@ class Poller:
             await _wait_for_all([self._is_refreshing], end - loop.time())
 
     def _next_step_at(self) -> float:
+        """Return when to step if nothing is reported: for new rates, or an overdue machine."""
         interval_s = pace.report_interval_s(len(self._machines))
         if self._traffic.has_packets:
             return self._traffic_due_at
@@ -233,6 +235,7 @@ class Poller:
         # The map does not know which cluster the viewer's shell has selected.
         with suggesting_for(status["name"]):
             self._observation = observation = self._observe(status)
+        # What has changed during this poll, or awaits confirmation, needs another one.
         is_behind = any(machine.has_unread_change for machine in self._machines.values())
         if is_behind or self._is_unconfirmed or self._status.newest is not status:
             self._request_poll()
@@ -498,7 +501,7 @@ class Poller:
         return ""
 
     def _response_limit_s(self, component: ComponentStatus) -> float:
-        """Return how long a response of a component may take."""
+        """Return how long a component's response may take; 0 if its process is stopped."""
         # A "slow" fault stops the process for this long at a time.
         pause_s = component.get("pause_s", 0.0)
         pid = component.get("pid")

@@ -1,4 +1,8 @@
-"""Decides when the map rechecks a cluster, and when the nodes follow flows again; see ``pace``."""
+"""Decides when the map rechecks a cluster, and when it starts a round; see ``pace``.
+
+In a *round*, the nodes follow flows and review cluster DNS.  That costs more than a recheck, so it
+follows changes and failures, and becomes rarer while the cluster is quiet.
+"""
 
 from __future__ import annotations
 
