@@ -9,7 +9,8 @@ import argparse
 import os
 import re
 import textwrap
-from typing import TYPE_CHECKING, Final
+from collections import Counter
+from typing import TYPE_CHECKING, Final, NamedTuple
 from unittest import mock
 
 from docs.tools import markdown_text as md
@@ -17,12 +18,46 @@ from podwire.agents.calico.ctl.main import make_parser as calicoctl_parser
 from podwire.cli.main import complete_parser
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterator, Sequence
 
 INTRODUCTION: Final = """\
 This page lists every subcommand and option of `podwire`. `podwire SUBCOMMAND --help` prints the
 same information. For exit codes and environment variables, see [Podwire on the host](host.md)."""
+COMMON_OPTIONS: Final = "A subcommand that takes one of these options names it below its table."
 USAGE_WIDTH: Final = 90
+# Repeated rows hide what is particular to a subcommand.  An option that this many subcommands have
+# is therefore described only under "Common options".
+MIN_COMMON_USES: Final = 8
+# A subcommand with this many rows of an earlier one refers to it.  Fewer are quicker to read again.
+MIN_SHARED_ROWS: Final = 3
+
+
+class Row(NamedTuple):
+    """An argument or option, as a table shows it."""
+
+    # The spellings of an option, or the placeholder of a positional argument.
+    names: tuple[str, ...]
+    is_option: bool
+    # The placeholders of an option's values.
+    values: str
+    description: str
+
+
+class Command(NamedTuple):
+    """``podwire`` or one of its subcommands."""
+
+    words: tuple[str, ...]
+    aliases: Sequence[str]
+    parser: argparse.ArgumentParser
+    summary: str
+    rows: Sequence[Row]
+
+    @property
+    def name(self) -> str:
+        return " ".join(self.words)
+
+    def link(self, text: str) -> str:
+        return f"[`{text}`](#{'-'.join(self.words)})"
 
 
 def generate() -> str:
@@ -30,35 +65,74 @@ def generate() -> str:
     # Some help texts show defaults that come from environment variables.
     with mock.patch.dict(os.environ, clear=True):
         parser = complete_parser()
-    introduction = md.paragraph(INTRODUCTION)
-    head = ["# Command line", md.notice("the command's help texts"), introduction]
-    return md.page([*head, *_sections(parser, ("podwire",), "")])
+    commands = list(_commands(parser, ("podwire",), (), ""))
+    uses = Counter(row for command in commands for row in command.rows)
+    common = [row for row, count in uses.items() if count >= MIN_COMMON_USES]
+    blocks = ["# Command line", md.notice("the command's help texts"), md.paragraph(INTRODUCTION)]
+    blocks += _section(commands[0], commands, common)
+    blocks += ["## Common options", COMMON_OPTIONS, _table(common)]
+    for command in commands[1:]:
+        blocks += _section(command, commands, common)
+    return md.page(blocks)
 
 
-def _sections(
-    parser: argparse.ArgumentParser, words: tuple[str, ...], summary: str
-) -> Iterator[str]:
-    """Yield the blocks of a command and of all commands below it."""
-    name = " ".join(words)
+def _commands(
+    parser: argparse.ArgumentParser, words: tuple[str, ...], aliases: Sequence[str], summary: str
+) -> Iterator[Command]:
+    """Yield a command and all commands below it, in the order of the page."""
+    rows = [_row(each, " ".join(words)) for each in _shown(parser) if not _is_subcommands(each)]
+    yield Command(words, aliases, parser, summary, rows)
     # calicoctl's arguments are passed on to a second parser.
-    commands = list(_subcommands(calicoctl_parser() if words[1:] == ("calicoctl",) else parser))
-    if len(words) > 1:
-        yield f"{'#' * min(len(words), 3)} {name}"
-        yield from _prose(parser.description or _sentence(summary))
-    yield md.fenced(_usage(parser, name), "text")
-    arguments = [each for each in _shown(parser) if not _is_subcommands(each)]
-    header = "Option" if all(each.option_strings for each in arguments) else "Argument or option"
-    yield md.table(
-        (header, "Description"), [(_names(each), _description(each, name)) for each in arguments]
-    )
-    rows = []
-    for (command, *aliases), _, text in commands:
-        link = f"[`{command}`](#{'-'.join((*words, command))})"
-        rows.append((", ".join([link, *map(md.code, aliases)]), md.sentence(md.from_plain(text))))
-    yield md.table(("Subcommand", "Description"), rows)
-    yield from _prose(parser.epilog or "")
-    for (command, *_), inner, text in commands:
-        yield from _sections(inner, (*words, command), text)
+    outer = calicoctl_parser() if words[1:] == ("calicoctl",) else parser
+    for (word, *others), inner, text in _subcommands(outer):
+        yield from _commands(inner, (*words, word), others, text)
+
+
+def _section(command: Command, commands: Sequence[Command], common: Sequence[Row]) -> Iterator[str]:
+    """Yield the blocks that describe one of ``commands``."""
+    if len(command.words) > 1:
+        yield f"{'#' * min(len(command.words), 3)} {command.name}"
+        yield from _prose(command.parser.description or _sentence(command.summary))
+    yield md.fenced(_usage(command.parser, command.name), "text")
+    yield from _arguments(command, commands[: commands.index(command)], common)
+    below = [each for each in commands if each.words[:-1] == command.words]
+    links = [", ".join([e.link(e.words[-1]), *map(md.code, e.aliases)]) for e in below]
+    if len(command.words) == 1:
+        summaries = [md.sentence(md.from_plain(each.summary)) for each in below]
+        yield md.table(("Subcommand", "Description"), zip(links, summaries, strict=True))
+    elif links:
+        yield md.paragraph(f"Subcommands: {', '.join(links)}.")
+    yield from _prose(command.parser.epilog or "")
+
+
+def _arguments(
+    command: Command, earlier: Sequence[Command], common: Sequence[Row]
+) -> Iterator[str]:
+    """Yield the table of a command's arguments, and links for those that the page already has."""
+    own = [row for row in command.rows if row not in common]
+    references = []
+    model = max(earlier, key=lambda each: len({*own} & {*each.rows}), default=None)
+    if model and len(shared := [row for row in own if row in model.rows]) >= MIN_SHARED_ROWS:
+        own = [row for row in own if row not in shared]
+        references.append(f"As for {model.link(model.name)}: {_list(shared)}.")
+    if used := [row for row in command.rows if row in common]:
+        references.append(f"[Common options](#common-options): {_list(used)}.")
+    yield _table(own)
+    yield md.paragraph(" ".join(references))
+
+
+def _list(rows: Sequence[Row]) -> str:
+    return ", ".join("/".join(map(md.code, row.names)) for row in rows)
+
+
+def _table(rows: Sequence[Row]) -> str:
+    """Return a table of arguments, in which options with the same description share a row."""
+    by_description: dict[str, list[Row]] = {}
+    for row in rows:
+        by_description.setdefault(row.description, []).append(row)
+    header = "Option" if all(row.is_option for row in rows) else "Argument or option"
+    cells = [(", ".join(map(_spellings, same)), text) for text, same in by_description.items()]
+    return md.table((header, "Description"), cells)
 
 
 def _sentence(summary: str) -> str:
@@ -130,11 +204,16 @@ def _values(action: argparse.Action) -> str:
     return forms.get(str(action.nargs), "{}").format(name)
 
 
-def _names(action: argparse.Action) -> str:
-    if not action.option_strings:
-        return md.code(_metavar(action))
-    *others, last = action.option_strings
-    return ", ".join(map(md.code, [*others, f"{last} {_values(action)}".rstrip()]))
+def _row(action: argparse.Action, name: str) -> Row:
+    description = _description(action, name)
+    if action.option_strings:
+        return Row((*action.option_strings,), True, _values(action), description)
+    return Row((_metavar(action),), False, "", description)
+
+
+def _spellings(row: Row) -> str:
+    *others, last = row.names
+    return ", ".join(map(md.code, [*others, f"{last} {row.values}".rstrip()]))
 
 
 def _description(action: argparse.Action, name: str) -> str:

@@ -17,7 +17,7 @@ _CODE: Final = re.compile(
 )
 # A program's name, or the first of a list of values: its case matters.
 _LITERAL_START: Final = re.compile(
-    r"(etcd|kind|kube|calicoctl|flannel|iptables)|\w+(,|\.\w|/|=| or )"
+    r"(etcd|kind|kube|calicoctl|flannel|iptables)|\w+(,|\.\w|/|=| or |-\w+:)"
 )
 
 
