@@ -36,7 +36,7 @@ class PodAttachment(Protocol):
 
 
 class PodNetwork(Protocol):
-    """The interface of network plugins (agents/cni, agents/calico).
+    """The interface of network plugins.
 
     Errors are PodwireErrors.  Adding a sandbox twice, or deleting an unknown one, succeeds.
     """

@@ -48,7 +48,7 @@ class ControlPlaneNetwork:
     rules: Sequence[Mapping[str, Any]] = ()
     # The control plane is ready when each of these has called ``daemon_env(name).ready()``.
     controllers: Sequence[str] = ()
-    # If False, each NetworkPolicy draws a warning that it has no effect.
+    # If False, each NetworkPolicy causes a warning that it has no effect.
     enforces_policies: bool = False
     # For a network with ``NodeNetwork.peers_with_routers``: which addresses it announces.
     service_routes: NetworkRoutes | None = None

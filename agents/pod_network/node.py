@@ -106,7 +106,7 @@ class Machine:
     servers: ServerNetwork | None = None
     # The node's link faults (``podwire cut``); needed only for host sockets.
     links: Links | None = None
-    # Lets sessions between nodes use the host's sockets while nothing can tell.
+    # Lets sessions between nodes use the host's sockets while that is not observable.
     shortcut: Shortcut | None = None
     # ``passes(proto, src, dst, port, is_incoming)``: whether the node's links, routes and rules
     # would let a datagram through that a daemon exchanges on the host's sockets.
@@ -281,7 +281,7 @@ class NodeNetwork:
     def detour_reasons(self) -> Mapping[str, str]:
         """Map nodes of ``detours`` to why their path was chosen, such as "the fastest path".
 
-        The map shows the reason beside the relays.
+        The map shows the reason next to the relays.
         """
         return {}
 

@@ -59,7 +59,7 @@ class Relay:
 
 @dataclass(frozen=True, slots=True)
 class NodeConfig:
-    """One node.  Emulated addresses are integers, real ones text.
+    """One node.  Emulated addresses are integers, and real ones are strings.
 
     ``name`` is the host name, and the name of its machine in ``topology``, which describes the
     cluster when the node starts.  ``nodes`` has the real sockets of all Kubernetes nodes, including

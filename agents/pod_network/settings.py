@@ -117,7 +117,7 @@ class Network:
     intended_drops: ClassVar[str] = ""
     # How packets travel between nodes, for ``podwire demo``: "flannel's VXLAN", "a static route".
     transport: ClassVar[str] = "the pod network"
-    # For ``podwire demo --expiry``: the field with the time after which a silent node's routes end.
+    # For ``podwire demo --expiry``: the field that sets when a silent node's routes expire.
     expiry_field: ClassVar[str] = ""
     # For ``podwire compare``: the logged event with which a daemon declares another node failed.
     # flannel detects no failures, and BGP closes a session without a conclusion about the node.
@@ -142,7 +142,7 @@ class Network:
     account: ClassVar[str] = "pod-network"
     # What users apply with ``installNetwork: false``; only built-in networks have one so far.
     manifest: ClassVar[UpstreamManifest | None] = None
-    # Why a stored cluster refuses another ``podCIDR``, or other ``stored_fields``.
+    # Why a stored cluster rejects another ``podCIDR``, or other ``stored_fields``.
     stored_state: ClassVar[str] = "the nodes keep the addresses that they have claimed"
     # What editors show for the fields that ``read`` reads (``podwire schema``), by name.  The name
     # of a field in a nested mapping is dotted: ``bfd.interval``.
@@ -208,7 +208,7 @@ class Network:
         """Raise UsageError if the nodes cannot start with only the links of ``topology``."""
 
     def reads_link_costs(self) -> bool:
-        """Return whether routes follow the ``cost`` of links; if not, a cost draws a warning."""
+        """Return whether routes follow the ``cost`` of links; if not, a cost causes a warning."""
         return False
 
     def in_racks(self, fields: Fields, racks: Sequence[Rack]) -> Self:

@@ -27,14 +27,16 @@ if TYPE_CHECKING:
 
 MAIN_PAGE: Final = "python-api.md"
 INTRODUCTION: Final = """\
-Most tests need only the following methods of [`Cluster`](#podwirecluster), so this page begins with
-them. The fixture [`podwire_cluster`](#podwire_cluster) provides the cluster, and
-[Integration tests](testing.md) has examples."""
+Most tests need only these methods of [`Cluster`](#podwirecluster), which the fixture
+[`podwire_cluster`](#podwire_cluster) provides. [Integration tests](testing.md) has examples."""
+CONVENTIONS: Final = """\
+Names are looked up in `namespace`. An invalid argument raises `UsageError`, and a request that the
+API server rejects raises `ApiError`."""
 OTHER_NAMES: Final = """\
-The rest of the page has `Cluster`'s arguments and other methods, the [result types](#result-types)
-and the [pytest plugin](#pytest-fixtures). [Nodes and captures](node-api.md),
-[the topology and its events](topology-api.md) and [`podwire.reach`](reach-api.md) have separate
-pages."""
+The rest of this page has `Cluster`'s arguments and other methods, the
+[result types](#result-types) and the [pytest plugin](#pytest-fixtures).
+[Nodes and captures](node-api.md), [the topology and its events](topology-api.md) and
+[`podwire.reach`](reach-api.md) have separate pages."""
 PUBLIC_API: Final = """\
 Podwire's public API is the module `podwire` with the pytest plugin, and two modules for extensions:
 [`podwire.networks` and `podwire.images`](extension-api.md). Every type on this page can be imported
@@ -51,6 +53,14 @@ COMMON_METHODS: Final = {
         *("rollout_restart", "drain"),
     ),
     "Combining faults": ("schedule", "chaos"),
+}
+# Where the rules are that the docstrings of a section only summarize.
+DETAILS: Final = {
+    "Running your code": "See also [Serving Python code](serving.md), "
+    "[your own manifests](own-manifests.md) and [replicated servers](replicated-servers.md).",
+    "Injecting faults": "The [fault reference](fault-reference.md) has the exact rules.",
+    "Combining faults": "See also the [rules of schedules](fault-reference.md#rules-of-schedules) "
+    "and of [random faults](search-reference.md#random-faults).",
 }
 EXTENSIONS: Final = """\
 These modules are for authors of [pod networks](networks.md) and
@@ -198,6 +208,8 @@ SELECTED: Final = {
 ATTRIBUTES: Final = {"Cluster": {"name: str": "The cluster's name, for `podwire --name`."}}
 # Type aliases, which have no docstring either.
 SUMMARIES: Final = {"DaemonEnv": "A function that returns the `RoleEnv` of a daemon, by its name."}
+# Classes of the modules for extensions that another page describes.
+IN_PYTHON_API: Final = {"Prefix": "topology-api.md", "ProtocolMessage": "node-api.md"}
 SIGNATURE_WIDTH: Final = 80
 
 
@@ -215,10 +227,11 @@ def _main_page() -> Iterator[str]:
         for task, names in COMMON_METHODS.items()
     ]
     yield md.table(("Task", "Methods"), rows)
-    yield from map(md.paragraph, (OTHER_NAMES, PUBLIC_API))
+    yield md.paragraph(CONVENTIONS)
     for task, names in COMMON_METHODS.items():
-        yield f"## {task}"
+        yield from (f"## {task}", md.paragraph(DETAILS.get(task, "")))
         yield from _methods(podwire.Cluster, names)
+    yield from ("## The rest of the API", *map(md.paragraph, (OTHER_NAMES, PUBLIC_API)))
     for name in podwire.__all__:
         if not _is_described_elsewhere(name):
             yield from _public_name(name)
@@ -226,7 +239,7 @@ def _main_page() -> Iterator[str]:
     yield "## Errors"
     for error in ERRORS:
         yield from (f"### {error.__name__}", _docstring(error.__doc__))
-        yield f"Base: `{_public_base(error).__name__}`."
+        yield f"Base: {', '.join(md.code(each.__name__) for each in _public_bases(error))}."
     yield from _pytest_plugin()
 
 
@@ -294,6 +307,9 @@ def _extension(module: ModuleType) -> Iterator[str]:
         yield f"### {name}"
         if module is images and name in networks.__all__:
             yield f"The same class as [`podwire.networks.{name}`](#{name.lower()})."
+        elif name in IN_PYTHON_API:
+            link = f"{IN_PYTHON_API[name]}#{name.lower()}"
+            yield f"The same class as [`podwire.{name}`]({link})."
         elif name in SUMMARIES:
             yield SUMMARIES[name]
         elif isinstance(found, type):
@@ -320,11 +336,22 @@ def _fields(cls: type) -> Iterator[tuple[str, str]]:
 
 
 def _extension_class(cls: type) -> Iterator[str]:
-    """Describe a class that authors subclass or receive: its fields, properties and methods."""
-    yield _docstring(cls.__doc__)
+    """Describe a class that authors subclass or receive: its fields, properties and methods.
+
+    Attributes without a description are declared in a code block, and the others in a table.
+    """
     members = {name: each for name, each in _members(cls).items() if _is_selected(cls, name)}
     properties = [(_typed(n, m), m.__doc__) for n, m in members.items() if isinstance(m, property)]
-    rows = [(md.code(text), _cell(about)) for text, about in (*_fields(cls), *properties)]
+    declarations, rows = [], []
+    for text, about in (*_fields(cls), *properties):
+        if about or not re.match(r"\w+:", text):
+            rows.append((md.code(text), _cell(about)))
+        else:
+            declarations.append(f"    {text}")
+    if declarations:
+        rest = ["    ..."] if rows else []
+        yield md.fenced("\n".join([f"class {cls.__name__}:", *declarations, *rest]), "python")
+    yield _docstring(cls.__doc__)
     yield md.table(("Attribute", "Description"), rows)
     for name, member in members.items():
         if not isinstance(member, property):
@@ -334,8 +361,12 @@ def _extension_class(cls: type) -> Iterator[str]:
             yield from (md.fenced(decorator + signature, "python"), _docstring(member.__doc__))
 
 
-def _public_base(error: type) -> type:
-    return next(each for each in error.__mro__[1:] if each in (*ERRORS, Exception))
+def _public_bases(error: type) -> Iterator[type]:
+    for base in error.__bases__:
+        if base in ERRORS or base.__module__ == "builtins":
+            yield base
+        else:
+            yield from _public_bases(base)
 
 
 def _docstring(text: str | None) -> str:
@@ -473,7 +504,8 @@ def _result(cls: type) -> Iterator[str]:
         and f"{cls.__name__}.{name}" not in INTERNAL
     ]
     yield f"### {cls.__name__}"
-    yield md.fenced("\n".join([f"class {cls.__name__}:", *(fields or ["    ..."])]), "python")
+    if fields:
+        yield md.fenced("\n".join([f"class {cls.__name__}:", *fields]), "python")
     yield _docstring(cls.__doc__)
     rows = []
     for name, member in _members(cls).items():

@@ -38,7 +38,7 @@ class Clock:
         self.time: Callable[[], float] = wall if callable(wall) else lambda: wall + monotonic()
 
     def rfc3339(self) -> str:
-        """Now as Kubernetes writes it in ``metadata.creationTimestamp``: whole seconds, ``Z``."""
+        """Return the time in the format of ``metadata.creationTimestamp``: UTC, whole seconds."""
         return (
             datetime.datetime.fromtimestamp(self.time(), datetime.UTC)
             .replace(microsecond=0, tzinfo=None)

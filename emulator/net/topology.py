@@ -280,7 +280,7 @@ class Topology:
     """A cluster's network at one moment.
 
     ``floating`` are the addresses that move between machines and are on no interface, such as those
-    of LoadBalancers: sorted pairs of an address and the machine that answers for it.
+    of LoadBalancers: sorted pairs of an address and the machine that announces it.
 
     The cluster file's ``topology`` can restrict the links between nodes; read them with
     ``neighbors`` and ``has_link``.
@@ -322,7 +322,7 @@ class Topology:
         return tuple(machine for machine in self.machines if machine.kind in kinds)
 
     def has_link(self, source: str, target: str) -> bool:
-        """Return False if ``graph`` has no link from one node to the other; faults do not count."""
+        """Return whether the topology links one node to the other; faults do not count."""
         return self.graph is None or not self.graph.lacks_link(source, target)
 
     def has_two_way_link(self, one: str, other: str) -> bool:
@@ -330,7 +330,7 @@ class Topology:
         return self.has_link(one, other) and self.has_link(other, one)
 
     def neighbors(self, name: str) -> tuple[Machine, ...]:
-        """Return the nodes with a link to or from this one: without ``graph``, all others."""
+        """Return the nodes with a link to or from this one; by default, all others."""
         others = (each for each in self.of_kind("node", "machine") if each.name != name)
         return tuple(
             each
@@ -348,7 +348,7 @@ class Topology:
     def delay_s(self, source: str, target: str) -> float:
         """Return the configured one-way delay between two machines, without faults.
 
-        Raises ``UsageError`` for a name that is not in ``by_name``.
+        Raises ``UsageError`` for an unknown machine.
         """
         for name in (source, target):
             if name not in self.by_name:
@@ -389,7 +389,7 @@ class Topology:
         return (Impairment(delay_s=delay_s, reason=reason),) if delay_s else ()
 
     def impairments(self, source: str, target: str) -> tuple[Impairment, ...]:
-        """Return what ``graph`` and zones do to packets; the impairments of faults add to it."""
+        """Return what links and zones do to packets; the impairments of faults add to it."""
         of_graph = () if self.graph is None else self.graph.impairments_between(source, target)
         return of_graph + self.latency(source, target)
 

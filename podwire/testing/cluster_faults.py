@@ -181,19 +181,14 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[InjectedFault]:
         """Partition nodes or pods during an ``async with`` block, like ``podwire cut``.
 
-        ``near`` and ``far`` are the two sides of the link.  Each is a comma-separated list of
-        machines (nodes, clients, routers, racks, zones, ``controlplane``, ``etcd``) or of pods: a
-        pod's name, a workload such as ``deployment/web``, ``service/web``, or a label selector such
-        as ``app=web``.  ``deployment/web#0`` is the pod that is replica 0 at present.  These are
-        looked up in ``namespace`` unless they start with ``NAMESPACE/``, and the fault also applies
-        to pods that match later.  Without ``far``, ``near`` is isolated from everything.  With
-        ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
+        ``near`` and ``far`` are the two sides.  Each is a comma-separated list of either machines
+        (nodes, clients, routers, racks, zones, ``controlplane``, ``etcd``) or pods, as in ``web``,
+        ``deployment/web``, ``service/web`` or ``app=web``.  A name can start with ``NAMESPACE/``,
+        and pods that match later are affected too.  Without ``far``, ``near`` is isolated from
+        everything.  With ``one_way=True``, only packets from ``near`` to ``far`` are dropped.
 
-        The block receives an ``InjectedFault``, which counts the packets that the fault matches.
-        If the fault has no effect, the block raises ``AssertionError`` with the paths of the
-        test's traffic, unless you pass ``may_miss=True``.  This applies to every kind of fault.
-
-        Raises ``UsageError`` for an unknown name, or if one side mixes pods and machines.
+        The block receives an ``InjectedFault``, which counts the matched packets.  Like every
+        fault, it raises ``AssertionError`` if it has no effect, unless you pass ``may_miss=True``.
         """
         return self._inject_link("cut", near, far, may_miss, one_way=one_way, namespace=namespace)
 
@@ -218,18 +213,14 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[InjectedFault]:
         """Degrade a link during an ``async with`` block, like ``podwire impair``.
 
-        ``near``, ``far``, ``one_way`` and ``namespace`` select the link as for ``cut``.  ``loss``,
-        ``duplicate``, ``reorder`` and ``corrupt`` are percentages of the packets; reordered packets
-        skip the delay.  ``delay`` is the added latency and ``jitter`` its random variation, both in
-        seconds.  ``rate`` is a bandwidth limit in bits per second.  IP packets longer than ``mtu``
-        bytes are dropped silently.  ``port`` restricts the fault to one TCP or UDP port, which the
-        client has dialed or the server listens on, and needs pods on at least one side.  The value
-        0 disables each setting.  The effects of nested blocks add up.  Strings have the command
-        line's units: ``"10%"``, ``"100ms"``, ``"500kbit"``.  The block receives an
-        ``InjectedFault``, and ``may_miss`` applies, as for ``cut``.
+        The sides and the block's value are as for ``cut``.  ``loss``, ``duplicate``, ``reorder``
+        and ``corrupt`` are percentages of the packets.  ``delay`` is the added latency and
+        ``jitter`` its random variation, both in seconds; ``reorder`` needs one of them, because
+        reordered packets skip the delay.  ``rate`` is a limit in bits per second.  Strings have the
+        command line's units: ``"10%"``, ``"100ms"``, ``"500kbit"``.
 
-        Raises ``UsageError`` for an unknown name, for a value out of range, or if no impairment is
-        set.  ``reorder`` needs ``delay`` or ``jitter``.
+        IP packets longer than ``mtu`` bytes are dropped silently.  ``port`` restricts the fault to
+        one TCP or UDP port, and needs pods on one side.  The effects of nested blocks add up.
         """
         percentages = {"loss": loss, "duplicate": duplicate, "reorder": reorder, "corrupt": corrupt}
         others = {"delay": delay, "jitter": jitter, "rate": rate, "port": port, "mtu": mtu}
@@ -253,15 +244,9 @@ class ClusterFaults(ClusterObjects):
     ) -> int:
         """Reset established TCP connections, like ``podwire reset``, and return their number.
 
-        ``near``, ``far`` and ``namespace`` name the two ends as for ``cut``; a node includes its
-        pods.  Without ``far``, all connections of ``near`` are reset.  Both ends see ECONNRESET,
-        and new connections work.  If there are none, the test fails unless ``may_miss`` is true.
-
-        With ``silent=True``, neither end is notified, as after a failover or a NAT's timeout: both
-        keep their sockets, and all later segments of those connections are lost.  A request then
-        waits for the application's timeout, TCP keepalive, or the retransmission limit.
-
-        Raises ``UsageError`` for an unknown name.
+        ``near`` and ``far`` name the two ends as for ``cut``; a node includes its pods.  Both ends
+        see ECONNRESET, and new connections work.  With ``silent=True``, neither end is notified and
+        all later segments are lost, as after a failover or a NAT's timeout.
         """
         check_switches(silent=silent)
         return await self._act("reset", near, far, namespace, may_miss, silent=silent)
@@ -390,20 +375,14 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Kill a node, server, program or pod, and restart it when the ``async with`` block exits.
 
-        A pod closes its connections as a killed process does; those of a node are reset.
+        ``machine`` names machines or pods as for ``cut``, or a program: ``dns``, ``kube-proxy`` (on
+        all nodes), or a daemon such as ``node-1/kubelet`` or ``tor-0/bird``.  A workload, Service
+        or selector means all its pods, or with ``one=True`` the one that ``exec`` would choose.
 
-        ``machine`` is a node, ``controlplane``, ``etcd``, or a program:
-        ``kube-proxy`` (on all nodes), ``node-1/kube-proxy`` (on one node) or ``dns``.
-        A node's other daemons are named like ``node-1/kubelet``: ``flanneld``, ``felix``, ``bird``,
-        ``weave``, ``weave-npc`` and ``gossip``, depending on the network.  A client, a router, its
-        daemon (``tor-0/bird``) and all machines of a rack or zone can fail too.
+        A pod's containers exit with code 137 and close their connections, as killed processes do.
+        The connections of a node are reset.
 
-        Pods are named as for ``cut``, in ``namespace``.  Their containers exit with code 137.  A
-        workload, Service or selector means all its pods, including later ones; with ``one=True``
-        it means the one that ``exec`` would choose.  ``may_miss`` applies as for ``cut``.
-
-        Raises ``UsageError`` for an unknown name, and ``PodwireError`` if a restarted process is
-        not ready within 60 seconds.
+        Raises ``PodwireError`` if a restarted process is not ready within 60 seconds.
         """
         return self._inject("crash", machine, may_miss, namespace=namespace, one=one)
 
@@ -413,11 +392,8 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Power off a node or server, and restart it when the ``async with`` block exits.
 
-        It stops responding without resetting its connections.  ``machine`` is a node, a client, a
-        router, a rack, a zone, ``controlplane`` or ``etcd``.  ``may_miss`` applies as for ``cut``.
-
-        Raises ``UsageError`` for any other name, and ``PodwireError`` if the restarted process is
-        not ready within 60 seconds.
+        This is like ``crash``, but the machine stops responding without resetting its connections.
+        ``machine`` cannot be a pod or a program.
         """
         return self._inject("poweroff", machine, may_miss)
 
@@ -427,10 +403,7 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Freeze a node, server, program or pod until the ``async with`` block exits.
 
-        It stops responding but keeps its state.  ``machine``, ``namespace``, ``one`` and
-        ``may_miss`` are the same as for ``crash``.
-
-        Raises ``UsageError`` for an unknown name.
+        It stops responding but keeps its state.  The arguments are as for ``crash``.
         """
         return self._inject("hang", machine, may_miss, namespace=namespace, one=one)
 
@@ -446,11 +419,8 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Delay the responses of a node, server, program or pod during an ``async with`` block.
 
-        ``machine``, ``namespace``, ``one`` and ``may_miss`` are the same as for ``crash``.
-        ``delay`` is the maximum added latency in seconds, or a string such as ``"2s"``: more than 0
-        and at most 60.
-
-        Raises ``UsageError`` for an unknown name or a delay out of range.
+        ``delay`` is the maximum added latency, in seconds or as a string such as ``"2s"``, up to 60
+        s.  The other arguments are as for ``crash``.
         """
         delay_s = parse_setting("delay", delay)
         return self._inject("slow", machine, may_miss, delay=delay_s, namespace=namespace, one=one)
@@ -503,12 +473,9 @@ class ClusterFaults(ClusterObjects):
     ) -> None:
         """Start to replace the pods of a workload, like ``kubectl rollout restart``.
 
-        ``name`` is a Deployment, StatefulSet or DaemonSet in ``namespace``, such as
-        ``deployment/web``.  ``wait`` returns when the rollout is complete.  If the workload has no
-        pods, the test fails unless ``may_miss`` is true.
-
-        Raises ``UsageError`` for any other name, and for a workload that is paused, or whose
-        update strategy is ``OnDelete`` or has a partition.
+        ``name`` is a Deployment, StatefulSet or DaemonSet, such as ``deployment/web``.  It must not
+        be paused, partitioned or updated ``OnDelete``.  ``wait`` returns when the rollout is
+        complete.
         """
         injector, workload = await self._plan_disruption("rollout_restart", name, namespace)
         effects = Effects("rollout_restart", f"rollout_restart {name}")
@@ -521,15 +488,11 @@ class ClusterFaults(ClusterObjects):
     @fault
     @contextlib.asynccontextmanager
     async def drain(self, node: str, *, may_miss: bool = False) -> AsyncGenerator[None]:
-        """Drain a node like ``kubectl drain``, and uncordon it when the ``async with`` block exits.
+        """Drain a node like ``kubectl drain`` during an ``async with`` block.
 
-        The block starts when ``node`` is cordoned and its pods begin to terminate.  Evictions that
-        a PodDisruptionBudget rejects are retried every 5 seconds during the block.  Pods without a
-        controller, those of DaemonSets, and those of the test's sessions stay.  A node that was
-        already cordoned stays cordoned.  In an attached cluster, other users' finished pods stay.
-        If none of the test's pods is evicted, the block fails unless ``may_miss`` is true.
-
-        Raises ``UsageError`` for an unknown node.
+        The block starts when the node's pods begin to terminate, and uncordons the node at its end,
+        unless it was already cordoned.  Evictions that a PodDisruptionBudget rejects are retried
+        every 5 seconds.  Pods without a controller, and those of DaemonSets and sessions, stay.
         """
 
         async def is_chosen(pod: disruptions.Pod) -> bool:
@@ -574,22 +537,17 @@ class ClusterFaults(ClusterObjects):
     ) -> AbstractAsyncContextManager[None]:
         """Inject faults at scheduled times during an ``async with`` block.
 
-        ``timetable`` is the path of a YAML file, a multi-line YAML string, or a list of entries
-        such as ``{"at": "5s", "for": "10s", "cut": ["web", "client"]}``.  Each entry names one of
-        ``cut``, ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow``, ``incident``, ``reset``,
+        ``timetable`` is a YAML file, a multi-line YAML string, or a list of entries such as
+        ``{"at": "5s", "for": "10s", "cut": ["web", "client"]}``.  Each entry names one of ``cut``,
+        ``impair``, ``crash``, ``poweroff``, ``hang``, ``slow``, ``incident``, ``reset``,
         ``delete_pod``, ``rollout_restart`` and ``drain``, and may set that method's keyword
-        arguments, in the command line's units.
-        ``at`` counts from the start of the block (default ``0s``).  Without ``for``, the fault
-        lasts until the block exits.  A fault that follows another on the same target begins when
-        that one has been healed, which can be later than ``at``.  The block fails at its end if a
-        fault had no effect or never began, unless ``may_miss`` is true or it is a replay file.
+        arguments, in the command line's units.  ``at`` counts from the start of the block (default
+        ``0s``).  Without ``for``, the fault lasts until the block exits.  A fault that follows
+        another on the same target begins when that one has been healed, which can be later than
+        ``at``.
 
-        If the file is a replay file of the fault search, a pytest test in virtual time that passes
-        is repeated with the file's seed and with nearby faults.
-
-        Raises ``UsageError`` for an invalid entry, or if two faults of one machine overlap.  Names
-        are checked when the block is entered, except for pods that it may still create.  If a
-        fault cannot be injected, the block is cancelled and raises that error.
+        The end of the block fails if a fault had no effect or never began, unless ``may_miss`` is
+        true.  If a fault cannot be injected, the block is cancelled and raises that error.
         """
         entries = schedules.read_timetable(timetable)
         if self._chaos.on_schedule is not None and isinstance(timetable, str | os.PathLike):

@@ -173,39 +173,28 @@ class ClusterHostPrograms(ClusterServedPrograms):
         allow_programs: Sequence[str] = (),
         **options: Any,
     ) -> AsyncGenerator[asyncio.subprocess.Process | dict[str, asyncio.subprocess.Process] | None]:
-        """Run a host command as a pod during an ``async with`` block.
+        """Run a host command as a pod during an ``async with`` block, in real time.
 
-        ``argv`` is the command and its arguments.  ``name``, ``node`` and ``namespace`` are the
-        same as for ``serve``.  With a ``port``, the pod is behind a Service, and the block starts
-        when the command listens and all nodes can reach it.  ``ports`` are further ports of the
-        Service, which are not waited for.  The command has the in-cluster configuration of
-        ``service_account``.  ``options`` are passed to ``asyncio.create_subprocess_exec``, for
-        example ``cwd``, ``env`` and ``stdout``; ``logs`` shows the output in any case.
+        ``argv`` is the command, or a function that is called once for each ``Replica`` and returns
+        its command.  ``options``, such as ``cwd``, ``env`` and ``stdout``, are passed to
+        ``asyncio.create_subprocess_exec``; ``logs`` shows the output in any case.  With
+        ``restart=True``, a command that exits starts again after a second.
 
-        With ``image`` and ``container``, it replaces the command of your own manifests' containers,
-        as for ``serve``, and the block receives None.  Probes and hooks can run the host's programs
-        in ``allow_programs``, such as ``["pg_isready"]``, in the pod.  The container's variables
-        override ``env``; to override one of them, begin ``argv`` with ``"env", "NAME=VALUE"``.
+        With ``port``, the pod has a Service, and the block starts when all nodes can reach it.
+        ``ports`` are further ports, which are not waited for.  The block also waits until the
+        coroutine function ``ready``, called in each pod with its ``Replica``, returns a true value.
 
-        Otherwise, the block receives an ``asyncio.subprocess.Process``, which represents all runs
-        of the command: faults restart the command behind it.  It exits with the command's exit code
-        when the command exits by itself, and is terminated when the block exits.
+        The other arguments are as for ``serve``.  With ``image``, probes and hooks can run the host
+        programs in ``allow_programs``, and the container's variables override ``env``.  To override
+        one of those, begin ``argv`` with ``"env", "NAME=VALUE"``.
 
-        With ``replicas``, the pods are ``NAME-0``, ``NAME-1`` and so on, each with a Service of its
-        name.  They start concurrently, and the block receives their processes by name.  ``argv``
-        can be a function that receives a ``Replica``, prepares its directory and returns its
-        command; it is called once for each pod.
+        The block receives an ``asyncio.subprocess.Process``, which stays valid across restarts and
+        is terminated when the block exits.  With ``replicas``, which start concurrently, it
+        receives the processes by pod name, and with ``image``, None.  The end of the block raises
+        ``AssertionError`` for an error exit that is neither awaited nor in ``may_fail``.
 
-        ``ready`` is a coroutine function that receives a ``Replica``.  It is called in that pod
-        until it returns a true value, before the block starts and at the end of each ``chaos``
-        block.  With ``restart=True``, a command that exits by itself starts again after a second.
-
-        The end of the block raises ``AssertionError`` if the command has exited with an error that
-        the test has not awaited.  ``may_fail`` permits an exit code, or a tuple of these.
-
-        Raises ``PodwireError`` if the command exits before it listens or is ready, ``TimeoutError``
-        if either takes longer than ``startup_timeout`` seconds (default 30), and ``UsageError`` if
-        the command does not exist, or in virtual time.
+        Raises ``UsageError`` if the command does not exist, ``PodwireError`` if it exits before it
+        is ready, and ``TimeoutError`` after ``startup_timeout`` seconds (default 30).
         """
         if not isinstance(self._machines, RealTime):
             raise UsageError("host programs cannot run in virtual time")

@@ -62,12 +62,11 @@ class ClusterObjects(ClusterLifecycle):
         """Create or update objects with server-side apply, and return them as stored.
 
         ``manifest`` is the path of a file or directory, a YAML or JSON string (multi-line, or
-        starting with ``{``), a mapping, or an iterable of mappings.  Objects without a namespace
-        are created in ``namespace``.  Text is read as by kubectl; a key with two different values
-        causes a ``PodwireWarning``, as does each warning of the API server.
+        starting with ``{``), a mapping, or an iterable of mappings.  ``namespace`` applies to
+        objects that have none.  Text is read as by kubectl; a key with two different values causes
+        a ``PodwireWarning``, as does each warning of the API server.
 
-        Raises ``UsageError`` for an unreadable manifest or an unknown kind, and ``ApiError`` if the
-        API server rejects an object, for example because of an unknown field.
+        Raises ``ApiError`` if an object is rejected, for example for an unknown field.
         """
         with deferred_warnings():
             objects = read_manifest(manifest)
@@ -97,13 +96,9 @@ class ClusterObjects(ClusterLifecycle):
             self._has_awaited_dns = True
 
     async def get(self, name: str, *, namespace: str = "default") -> Object:
-        """Return an object as a dictionary.
+        """Return the object ``KIND/NAME``, such as ``deployment/web``, as a dictionary.
 
-        ``name`` has the form ``KIND/NAME``, such as ``deployment/web``, and is looked up in
-        ``namespace``.
-
-        Raises ``UsageError`` for a malformed name or an unknown kind, and ``ApiError`` if the
-        object does not exist.
+        Raises ``ApiError`` if it does not exist.
         """
         resource, namespace, name = await self._resolve(name, namespace)
         async with advised(self._api, namespace):
@@ -113,13 +108,9 @@ class ClusterObjects(ClusterLifecycle):
         return found
 
     async def delete(self, name: str, *, namespace: str = "default") -> None:
-        """Delete an object and its dependents, without waiting for them to disappear.
+        """Delete the object ``KIND/NAME`` and its dependents, without waiting for them.
 
-        ``name`` has the form ``KIND/NAME``, such as ``deployment/web``, and is looked up in
-        ``namespace``.
-
-        Raises ``UsageError`` for a malformed name or an unknown kind, and ``ApiError`` if the
-        object does not exist.
+        Raises ``ApiError`` if it does not exist.
         """
         resource, namespace, name = await self._resolve(name, namespace)
         client = self._api.client
@@ -155,20 +146,17 @@ class ClusterObjects(ClusterLifecycle):
         namespace: str = "default",
         timeout: float = TIMEOUT_S,
     ) -> Object | None:
-        """Wait until an object meets a condition, and return it, or None if it was deleted.
+        """Wait until the object ``KIND/NAME`` meets a condition; return it, or None if deleted.
 
-        ``name`` has the form ``KIND/NAME``, such as ``deployment/web``, and is looked up in
-        ``namespace``.  ``condition`` is ``ready`` (a pod is ready, a rollout is complete, a Job has
-        succeeded), ``served`` (all nodes forward a Service's traffic to its pods), or a condition
-        of ``kubectl wait --for``: ``create``, ``delete``, ``condition=Available`` or
-        ``jsonpath={.status.x}=1``.  In a block of ``serve`` or ``run``, it then waits until all
-        nodes forward the object's Services to the ready pods; during a fault, for at most 2 s.
+        ``condition`` is ``ready`` (a pod is ready, a rollout is complete, a Job has succeeded),
+        ``served`` (all nodes forward a Service's traffic to its pods), or a condition of
+        ``kubectl wait --for``: ``create``, ``delete``, ``condition=Available`` or
+        ``jsonpath={.status.x}=1``.  In a block of ``serve`` or ``run``, it also waits until the
+        object's Services are served; during a fault, for at most 2 s.
 
-        Raises ``TimeoutError`` after ``timeout`` seconds, with the last status and warning of the
-        object and of a pod that it waits for, and ``UsageError`` for an unknown kind or condition.
-        If the object can no longer meet the condition, such as a failed Job or pod, the error is
-        raised immediately, with the reason; it is then also a ``PodwireError``.  That includes a
-        pod whose image is neither built in, real nor replaced by a program.
+        Raises ``TimeoutError`` with the last status after ``timeout`` seconds.  If the condition
+        can no longer be met, as for a failed Job or a missing image, that error is raised
+        immediately, and is also a ``PodwireError``.
         """
         loop = asyncio.get_running_loop()
         deadline = loop.time() + timeout

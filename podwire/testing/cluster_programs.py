@@ -70,15 +70,12 @@ class ClusterPrograms(ClusterObjects):
         namespace: str = "default",
         **options: Any,
     ) -> AsyncGenerator[aiohttp.ClientSession]:
-        """Open an ``aiohttp.ClientSession`` that sends its requests from inside a pod.
+        """Open an ``aiohttp.ClientSession`` in a pod during an ``async with`` block.
 
-        Use it with ``async with``.  If ``pod`` does not exist in ``namespace``, it is created for
-        the duration of the block, on ``node`` if one is given.  ``options`` are passed to
-        ``aiohttp.ClientSession``.  In an attached cluster, the default name gets a suffix if
-        somebody else's pod has it.
+        If ``pod`` does not exist, it is created for the block, on ``node`` if one is given.
+        ``options`` are passed to ``aiohttp.ClientSession``.
 
-        Raises ``ApiError`` if the pod cannot be created, and ``TimeoutError`` if it is not ready
-        within 30 seconds.
+        Raises ``TimeoutError`` if the pod is not ready within 30 seconds.
         """
         async with contextlib.AsyncExitStack() as stack:
             stack.callback(self._chaos.teardown.end)
@@ -101,22 +98,18 @@ class ClusterPrograms(ClusterObjects):
         may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> T:
-        """Run a coroutine function once inside a pod, and return its result.
+        """Run the coroutine ``function(*args)`` inside a pod, and return its result.
 
-        ``function`` receives ``args``.  As with ``serve``, it runs in this process, and its client
-        libraries use the pod's network.  Its remaining tasks and connections stop with the call.
+        As with ``serve``, it runs in this process, and its client libraries use the pod's network.
+        Its remaining tasks and connections stop with the call.
 
-        By default, each call gets a new pod in ``namespace``, on ``node`` if one is given.  ``pod``
-        names one as for ``exec``, or a replica such as ``deployment/web#1``.  A missing pod is
-        created until its last call returns.  ``chaos`` treats it like the pod of a session.  The
-        function has the in-cluster configuration of the pod's account.  A new pod gets
-        ``service_account``, and an existing one must have it.
+        By default, each call gets a new pod with ``service_account``, on ``node`` if one is given.
+        ``pod`` names one as for ``exec``, or a replica such as ``deployment/web#1``.  A missing pod
+        is created until its last call returns; an existing one must have that account.
+        ``may_fail`` and ``allow_programs`` are as for ``serve``.
 
-        Raises the function's exception, ``UsageError`` if it is not a coroutine function, and
-        ``PodwireError`` if the pod crashes or is deleted before the function returns.  Also raises
-        a rejected call that the function has caught, and a failed assertion of its tasks and
-        threads, unless ``may_fail`` names that exception.  ``allow_programs`` is the same as for
-        ``serve``.
+        Raises the function's exception, and ``PodwireError`` if the pod crashes or is deleted
+        first.
         """
         expected = Expected.of(may_fail, "call")
         allowed = program_names(allow_programs)
@@ -167,8 +160,8 @@ class ClusterPrograms(ClusterObjects):
 
         ``failed`` lists the exceptions that prove that an operation had no effect, and ``unknown``
         those that leave its outcome open, such as timeouts.  Both are suppressed, and the more
-        specific class decides.  Any other exception also leaves the outcome unknown, but
-        propagates.  ``Exception`` does not include ``AssertionError``.
+        specific class decides.  Other exceptions count as unknown, but propagate.  ``Exception``
+        does not include ``AssertionError``.
         """
         from podwire.testing.history.recorder import History
 
@@ -213,11 +206,11 @@ class ClusterPrograms(ClusterObjects):
         return await self._client_pod(stack, f"{name}-{run_id}", namespace, node, service_account)
 
     def network(self, pod: str, *, namespace: str = "default") -> AsyncioNetwork:
-        """Return the network of ``pod`` in ``namespace``, for opening sockets inside that pod.
+        """Return the network of ``pod``, for opening sockets inside it.
 
-        The result has asyncio's functions, such as ``open_connection``, ``create_server`` and
-        ``create_datagram_endpoint``.  They raise ``ApiError`` if the pod does not exist.  A
-        workload, Service or selector is accepted as for ``exec``; each socket then chooses a pod.
+        The result has asyncio's functions, such as ``open_connection`` and ``create_server``.  If
+        ``pod`` is a workload, Service or selector, each socket chooses one of its pods.  The
+        functions raise ``ApiError`` if the pod does not exist.
         """
         return self._network(pod, namespace, [])
 

@@ -90,42 +90,33 @@ class ClusterServedPrograms(ClusterPrograms):
     ) -> AsyncGenerator[None]:
         """Run Python code as a pod, usually behind a Service, during an ``async with`` block.
 
-        A string such as ``"shop.main:app"`` names the program, and each start of a container
-        imports the project's modules again, and the libraries in ``separate``.  An object shares
-        its modules with the test.  If its replicas or restarts share a module's dict, list or set
-        that it changes, the end of the block raises ``UsageError``, unless ``shared`` is true.
-
         ``program`` is an aiohttp, ASGI or WSGI application, ``async def handler(reader, writer)``,
-        or a function without arguments, which is called for each replica and each restart.  It
-        returns one of these, listens on ``port`` itself, or is a worker without a ``port``.  The
-        code runs in this process, and stops, freezes and restarts with its pod.
+        or a function without arguments: a factory, a worker, or a main function that listens on
+        ``port``.  If you name it with a string such as ``"shop.main:app"``, each container imports
+        its own copy of your modules and of the libraries in ``separate``.  An object shares its
+        modules instead, and needs ``shared=True`` if its replicas or restarts change their
+        variables.
 
-        With ``image``, such as ``"shop"`` or ``"shop:v2"``, the code runs in every container of
-        that image, in any registry, and your own manifests supply all else.  ``container``
-        (``NAME`` or ``WORKLOAD/NAME``) and ``namespace`` narrow that down.  An application listens
-        on its container's first port, or on ``port``; 0 means none.  The block starts immediately,
-        and raises ``UsageError`` at its end if no pod has used the code.
+        With ``image``, such as ``"shop"`` or ``"shop:v2"``, the code runs in that image's
+        containers, which ``container`` and ``namespace`` narrow down.  Your own manifests supply
+        everything else.
 
-        Otherwise, ``name`` names both the pod and the Service in ``namespace``, and ``port`` is the
-        Service's port.  The Service is created unless it exists.  With ``replicas``, the pods are
-        ``NAME-0``, ``NAME-1`` and so on, spread over the nodes.  ``node`` pins the pods to a node;
-        by default the scheduler chooses.  ``tls`` is a server-side ``ssl.SSLContext``, which
-        webhooks and extension API servers need.
+        Otherwise, the pod and its Service are called ``name``, and the block starts when all nodes
+        can reach ``port``.  The Service is created unless it exists.  With ``replicas``, the pods
+        are ``NAME-0``, ``NAME-1`` and so on, spread over the nodes.  ``node`` pins them to a node,
+        and ``kind`` selects a workload that creates and replaces them.  The code has the in-cluster
+        configuration of ``service_account``.  A deleted pod gets SIGTERM after ``pre_stop``
+        seconds, and SIGKILL after ``grace_period`` seconds.  ``tls`` is the server's context, which
+        webhooks need.
 
-        With another ``kind``, that workload creates and replaces the pods.  A deleted pod gets
-        SIGTERM after ``pre_stop`` seconds, and SIGKILL after ``grace_period`` seconds.  The code
-        has the in-cluster configuration of ``service_account``.
+        The end of the block raises the code's failed assertions, rejected calls and error exits,
+        except for the exception classes and exit codes in ``may_fail``.  The code may start only
+        the host programs in ``allow_programs``.
 
-        The end of the block raises a failed assertion of the code, a rejected call, and an exit
-        with an error.  ``may_fail`` permits such failures: it is an exception class, an exit code,
-        or a tuple of these.  The code may start only the host's programs in ``allow_programs``,
-        such as ``["git"]``.  They run outside the pod, without a kubeconfig.
-
-        The block starts when all nodes can reach the application.  Raises the error of a failed
-        startup, ``UsageError`` for an unsupported ``program`` or if native code listens on
-        ``port``, ``ApiError`` if a pod already exists, and ``TimeoutError`` if a pod is not
-        reachable within 30 seconds, or if a function neither returns nor listens within
-        ``startup_timeout`` seconds: by default 15 minutes, or 3 hours in virtual time.
+        Raises the error of a failed startup, and ``ApiError`` if a pod already exists.  Raises
+        ``TimeoutError`` if a pod is not reachable within 30 seconds, or if a function neither
+        returns nor listens within ``startup_timeout`` seconds: by default 15 minutes, or 3 hours in
+        virtual time.
         """
         expected = Expected.of(may_fail, "serve")
         allowed = program_names(allow_programs)

@@ -52,10 +52,10 @@ class ClusterState(ClusterLifecycle):
 
             await cluster.until(node.sessions, lambda found: found and all(s.up for s in found))
 
-        Both functions may be plain or asynchronous.  Their exceptions end the wait, except that of
-        a ``Node`` whose daemon is down.  By default, the value must be true, as a trace, matrix or
-        command is if it has succeeded.  The pause between reads grows from 20 ms to 1 s, so a brief
-        state can be missed; ``Node.events`` records those.
+        Both functions may be asynchronous.  Their exceptions propagate, except that of a ``Node``
+        whose daemon is down.  A trace, matrix or command is true if it has succeeded.  The pause
+        between reads grows from 20 ms to 1 s, so a brief state can be missed; ``Node.events``
+        records those.
 
         Raises ``TimeoutError`` with the last value after ``timeout`` seconds of the cluster's time,
         and ``UsageError`` if a function calls a method without awaiting or returning the call.

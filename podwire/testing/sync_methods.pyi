@@ -91,10 +91,10 @@ class SyncMethods:
         """Create or update objects with server-side apply, and return them as stored.  See ``Cluster.apply``."""
 
     def get(self, name: str, *, namespace: str = "default") -> Object:
-        """Return an object as a dictionary.  See ``Cluster.get``."""
+        """Return the object ``KIND/NAME``, such as ``deployment/web``, as a dictionary.  See ``Cluster.get``."""
 
     def delete(self, name: str, *, namespace: str = "default") -> None:
-        """Delete an object and its dependents, without waiting for them to disappear.  See ``Cluster.delete``."""
+        """Delete the object ``KIND/NAME`` and its dependents, without waiting for them.  See ``Cluster.delete``."""
 
     @overload
     def wait(
@@ -105,7 +105,7 @@ class SyncMethods:
         namespace: str = "default",
         timeout: float = 30.0,
     ) -> None:
-        """Wait until an object meets a condition, and return it, or None if it was deleted.  See ``Cluster.wait``."""
+        """Wait until the object ``KIND/NAME`` meets a condition; return it, or None if deleted.  See ``Cluster.wait``."""
 
     @overload
     def wait(
@@ -116,7 +116,7 @@ class SyncMethods:
         namespace: str = "default",
         timeout: float = 30.0,
     ) -> Object:
-        """Wait until an object meets a condition, and return it, or None if it was deleted.  See ``Cluster.wait``."""
+        """Wait until the object ``KIND/NAME`` meets a condition; return it, or None if deleted.  See ``Cluster.wait``."""
 
     def exec(
         self,
@@ -290,7 +290,7 @@ class SyncMethods:
         """Start to replace the pods of a workload, like ``kubectl rollout restart``.  See ``Cluster.rollout_restart``."""
 
     def drain(self, node: str, *, may_miss: bool = False) -> AbstractContextManager[None]:
-        """Drain a node like ``kubectl drain``, and uncordon it when the ``with`` block exits.  See ``Cluster.drain``."""
+        """Drain a node like ``kubectl drain`` during a ``with`` block.  See ``Cluster.drain``."""
 
     def schedule(
         self,
@@ -342,7 +342,7 @@ class SyncMethods:
         may_fail: type[BaseException] | tuple[type[BaseException], ...] = (),
         allow_programs: Sequence[str] = (),
     ) -> T:
-        """Run a coroutine function once inside a pod, and return its result.  See ``Cluster.call``."""
+        """Run the coroutine ``function(*args)`` inside a pod, and return its result.  See ``Cluster.call``."""
 
     def url(self, service: str, *, port: int = 0, namespace: str = "default") -> str:
         """Return a loopback URL at which host programs, including browsers, reach a Service.  See ``Cluster.url``."""
@@ -384,7 +384,7 @@ class SyncMethods:
         allow_programs: Sequence[str] = (),
         **options: Any,
     ) -> AbstractContextManager[None]:
-        """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""
+        """Run a host command as a pod during a ``with`` block, in real time.  See ``Cluster.run``."""
 
     @overload
     def run(
@@ -404,7 +404,7 @@ class SyncMethods:
         may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AbstractContextManager[SyncProcess]:
-        """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""
+        """Run a host command as a pod during a ``with`` block, in real time.  See ``Cluster.run``."""
 
     @overload
     def run(
@@ -424,7 +424,7 @@ class SyncMethods:
         may_fail: int | tuple[int, ...] = (),
         **options: Any,
     ) -> AbstractContextManager[dict[str, SyncProcess]]:
-        """Run a host command as a pod during a ``with`` block.  See ``Cluster.run``."""
+        """Run a host command as a pod during a ``with`` block, in real time.  See ``Cluster.run``."""
 
     def topology(self) -> Topology:
         """Return the machines, their interfaces and states, the links and the active faults.  See ``Cluster.topology``."""

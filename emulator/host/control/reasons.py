@@ -22,7 +22,7 @@ NOT_MASQUERADED: Final = "not-masqueraded"
 class Question(NamedTuple):
     """Why do packets from ``source`` to ``address`` not arrive?
 
-    A failed connection raises one question for each address on its way: the one that the client
+    A failed connection raises one question for each address on its path: the one that the client
     used, the endpoint, and the client's own if the reply is lost.  ``protocol`` is "tcp", "udp" or
     "icmp", and ``port`` is 0 for a ping or a reply.  ``path`` has the machines that the packet
     passed; it ended at the last one.

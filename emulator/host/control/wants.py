@@ -71,7 +71,7 @@ class WantedRule(NamedTuple):
 
 
 class WantedVtep(NamedTuple):
-    """The neighbour and forwarding entries for the VXLAN device of the node at ``peer``."""
+    """The neighbor and forwarding entries for the VXLAN device of the node at ``peer``."""
 
     device: str
     ip: int

@@ -476,7 +476,7 @@ class StackNetwork(AsyncioNetwork):
         dont_fragment: bool = True,
         source: str = "",
     ) -> PingResult | None:
-        """Send one echo request and return its answer, None if there was none in ``timeout`` s.
+        """Send one echo request and return its reply, or None after ``timeout`` seconds.
 
         A ``ttl`` of 0 is ``net.ipv4.ip_default_ttl``, by default 64.
         Raises OSError where sendto(2) would (no route, prohibited) and socket.gaierror.

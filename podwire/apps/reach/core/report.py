@@ -99,7 +99,7 @@ class PolicyChange:
 
 @dataclass(frozen=True)
 class FlowResult:
-    """The answer for one flow, in a ``Reachability``.  It is true if it is ``ok``.
+    """The result for one flow, in a ``Reachability``.  It is true if it is ``ok``.
 
     ``expected`` is "" for a flow without an expectation.  ``before`` is its verdict in the base.
     ``is_still_unknown`` is true if it is unknown in both states, for unchanged reasons.
