@@ -57,7 +57,7 @@ class Thresholds:
             self._set_threshold(min(LEAST_OBJECTS * more, MOST_OBJECTS), 0, 0)
 
     def reset(self) -> None:
-        """The next work may be of another kind."""
+        """Return to frequent collections, because the next work may leave garbage."""
         self._in_vain = 0
         self._set_threshold(LEAST_OBJECTS, 0, 0)
 

@@ -171,6 +171,7 @@ class PolicyController:
         except AlreadyExistsError:
             return False  # the mirror is behind; its next change starts another sync
         except UsageError, DatastoreError, EtcdError:
+            # One bad resource fails the whole transaction, so halving isolates it from the others.
             half = len(resources) // 2
             return await self._create(resources[:half]) & await self._create(resources[half:])
         return True
