@@ -49,12 +49,15 @@ class Receiver:
         self._is_fixed = False
         self.mss = mss
         self.scale = 0
+        # The bytes that have arrived in order, and that the program has not read yet.
         self.queued = 0
         self.unacked = 0  # bytes received in order since the last ACK went out
+        # The FIN's position, if it has arrived; ``eof`` is set once all data before it has too.
         self.fin_at: int | None = None
         self.eof = False
         # What has arrived twice since the last ACK (RFC 2883).
         self.duplicate: tuple[int, int] | None = None
+        # When ``grow`` last measured, and up to where the program had read by then.
         self._measured_at: float | None = None
         self._measured_from = start
         self._chunks: list[bytes] = []
@@ -155,8 +158,7 @@ class Receiver:
         self._measured_at, self._measured_from = now, read_to
 
     def _edge(self) -> int:
-        """The right edge to offer: never moves left, moves right in useful steps (RFC 9293
-        section 3.8.6.2.2)."""
+        """Return the window's right edge, which moves only in useful steps (RFC 9293 3.8.6.2.2)."""
         edge = self.next + self.limit - self.queued
         gain = edge - self.advertised
         if gain >= self.mss or gain >= self.limit // 2:
