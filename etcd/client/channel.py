@@ -364,6 +364,7 @@ class Channel:
             ) from last
 
     def _retry(self, error: EtcdError, read: bool) -> bool:
+        """Return whether to repeat a call; a write that was sent may have been applied already."""
         if self._closed:
             return False
         return error.code == Code.UNAVAILABLE and (read or isinstance(error, NotSentError))
