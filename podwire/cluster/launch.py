@@ -66,10 +66,9 @@ class Ended(NamedTuple):
 
 
 def prepare(spec: ClusterSpec, directory: ClusterDirectory, request: Request) -> ClusterPlan:
-    """Choose addresses.
+    """Choose the cluster's addresses, store ``request`` in its directory, and return the plan.
 
-    The caller has locked ``directory`` and made or reopened it.  ``request`` is kept there.  Raises
-    UsageError.
+    The caller has locked ``directory`` and created or reopened it.  Raises UsageError.
     """
     with report_unwritable(directory.path):
         if request.listen is not None and request.first is None:

@@ -192,6 +192,7 @@ class Ledger:
         )
 
     def _probes(self) -> set[str]:
+        """Return the connections of exec probes, which other nodes have counted as the user's."""
         return {each for of_machine in self._exec_probes.values() for each in of_machine}
 
     def _strands(self, fault: LinkFault, source: str, address: str) -> bool:

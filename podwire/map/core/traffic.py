@@ -52,6 +52,7 @@ class _Rates:
     packets_per_s: float = 0.0
     bytes_per_s: float = 0.0
     drops_per_s: float = 0.0
+    # The time since anything was counted, and since the last drop.
     idle_s: float = 0.0
     without_drops_s: float = 0.0
 
