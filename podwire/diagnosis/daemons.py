@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final
 from podwire.cluster.client.status import HANGING_AFTER_S, machines_of
 from podwire.diagnosis.core.journal.daemon_journal import journal_for_nodes
 from podwire.diagnosis.core.journal.rule_trials import packets_to_try
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.reasons import questions
 from podwire.diagnosis.core.views.places import machine_with
 from podwire.diagnosis.trials import with_tried_suspects
@@ -124,11 +125,8 @@ def _questions_by_machine(
     raised: list[Question] = []
     for attempt in attempts:
         raised += questions(attempt)
-    by_machine: dict[str, list[Question]] = {}
-    for question in list(dict.fromkeys(raised))[:MAX_QUESTIONS]:
-        for name in _machines_for(question, evidence):
-            by_machine.setdefault(name, []).append(question)
-    return by_machine
+    asked = list(dict.fromkeys(raised))[:MAX_QUESTIONS]
+    return by_key((name, each) for each in asked for name in _machines_for(each, evidence))
 
 
 def _machines_for(question: Question, evidence: Evidence) -> list[str]:

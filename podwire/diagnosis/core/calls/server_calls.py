@@ -11,6 +11,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.diagnosis.core.model.groups import by_key, partition
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
@@ -47,13 +49,9 @@ def _purpose(call: ServerCall) -> tuple[str, int, str]:
 
 def suspects_of(served: Served) -> list[Suspect]:
     """Return the calls that can have made a request fail, the last one first."""
-    suspects = []
-    lookups: dict[tuple[str, int, str], list[ServerCall]] = {}
-    for call in served["during"]:
-        if call["question"]:
-            lookups.setdefault(_purpose(call), []).append(call)
-        elif _is_suspect(call, served):
-            suspects.append(Suspect(call))
+    queried, others = partition(served["during"], lambda call: call["question"])
+    suspects = [Suspect(call) for call in others if _is_suspect(call, served)]
+    lookups = by_key((_purpose(call), call) for call in queried)
     for queries in lookups.values():
         # The names of the search list fail before the right one, and so does the query for AAAA.
         if all(query["result"] != "answered" for query in queries):

@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.model.families import only, version_of
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.services.addresses import is_within, node_at, services_at
 from podwire.diagnosis.core.services.closed_host_ports import is_meant_to_serve
 from podwire.diagnosis.core.services.pods import is_ready
@@ -427,10 +428,8 @@ class _Plan:
         """Connect the proxies of Ingresses and Gateways with the endpoints that they need."""
         evidence = self._evidence
         # The replicas of one proxy have the same endpoints.
-        pods_by_endpoints: dict[tuple[tuple[str, int], ...], list[_Client]] = {}
-        for pod in self._pods:
-            endpoints = tuple(evidence.derived(backends).get(pod.source, ()))
-            pods_by_endpoints.setdefault(endpoints, []).append(pod)
+        needed = evidence.derived(backends)
+        pods_by_endpoints = by_key((tuple(needed.get(pod.source, ())), pod) for pod in self._pods)
         for endpoints, pods in pods_by_endpoints.items():
             targets = []
             for address, port in endpoints:

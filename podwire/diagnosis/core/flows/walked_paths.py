@@ -20,11 +20,12 @@ failed paths to be repeated with steps, and ``failures_of`` combines both result
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from dataclasses import dataclass, field, replace
 from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.diagnosis.core.model.attempt import Failure
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.packets.exchanges import probed, with_directions
 from podwire.emulator.host.control.walks import CONNECT, FROM_SERVER, Frame, Turn
 
@@ -274,11 +275,8 @@ def failures_of(
     for repetition in recorded:
         if not repetition.works:
             exchange_by_path[repetition.original] = repetition.exchange(routers)
-    paths_by_flow: dict[Flow, list[Path]] = defaultdict(list)
-    for path in failed:
-        paths_by_flow[path.flow].append(path)
     failures = {}
-    for flow, paths in paths_by_flow.items():
+    for flow, paths in by_key((path.flow, path) for path in failed).items():
         exchanges = tuple(exchange_by_path[path] for path in paths if path in exchange_by_path)
         if exchanges:
             share = round(sum(path.share for path in paths), _SHARE_DIGITS)

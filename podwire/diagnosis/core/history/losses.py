@@ -8,12 +8,14 @@ them when it crashes.
 from __future__ import annotations
 
 import re
+from operator import itemgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.agents import networks
 from podwire.diagnosis.core.history.periods import MAX_AGE_S, Period, merged
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.model.families import version_of
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.packets.journey import with_port
 from podwire.diagnosis.core.services.addresses import node_at, services_at
 from podwire.diagnosis.core.services.sockets import is_closed, listeners_at
@@ -98,12 +100,8 @@ def outages_of(losses: Iterable[Loss]) -> list[Period]:
 
 def by_conversation(losses: Iterable[Loss]) -> list[list[Loss]]:
     """Group losses by their client, and by the address and port to which it connects."""
-    groups: dict[object, list[Loss]] = {}
-    for loss in losses:
-        flow = loss.flow
-        key = flow["source"], flow["protocol"], flow["dialed"], flow["dialed_port"]
-        groups.setdefault(key, []).append(loss)
-    return list(groups.values())
+    conversation_of = itemgetter("source", "protocol", "dialed", "dialed_port")
+    return list(by_key((conversation_of(loss.flow), loss) for loss in losses).values())
 
 
 def connections_of(loss: Loss, evidence: Evidence) -> str:

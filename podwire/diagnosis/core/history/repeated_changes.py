@@ -23,6 +23,7 @@ from podwire.diagnosis.core.history.periods import (
 )
 from podwire.diagnosis.core.journal.change_texts import of_machine, of_object
 from podwire.diagnosis.core.model.finding import Subject
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.emulator.base.commands import suggest
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.changes.records import key_of, object_of
@@ -213,10 +214,7 @@ def _thing_of(change: NodeChange) -> tuple[str, ...]:
 
 def by_thing(evidence: Evidence) -> dict[Hashable, list[Entry]]:
     """Return the changes of each thing, oldest first."""
-    groups: dict[Hashable, list[Entry]] = {}
-    for entry in entries_of(evidence):
-        groups.setdefault(entry.thing, []).append(entry)
-    return groups
+    return by_key((entry.thing, entry) for entry in entries_of(evidence))
 
 
 def repeated_changes(evidence: Evidence) -> Sequence[Repeated]:
@@ -246,9 +244,7 @@ def _all_repeated(evidence: Evidence) -> Iterator[Repeated]:
 
 
 def _by_action(of_thing: list[Entry]) -> list[Repeated]:
-    groups: dict[Hashable, list[Entry]] = {}
-    for entry in of_thing:
-        groups.setdefault(entry.action, []).append(entry)
+    groups = by_key((entry.action, entry) for entry in of_thing)
     return [Repeated(entries, of_thing) for entries in groups.values()]
 
 

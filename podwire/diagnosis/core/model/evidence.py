@@ -25,6 +25,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, cast
 
 from podwire.agents import networks
 from podwire.diagnosis.core.model import families
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.emulator.host.control.dns_review import DEFAULT_DOMAIN
 from podwire.emulator.net.topology import Topology
 
@@ -203,10 +204,7 @@ class Evidence:
     def find(self, index: Callable[[Evidence], Entries], key: Hashable) -> Sequence[Object]:
         """Return the objects that ``index`` yields with a key; it runs only once."""
         if index not in self._derived:
-            groups: dict[Hashable, list[Object]] = {}
-            for obj_key, obj in index(self):
-                groups.setdefault(obj_key, []).append(obj)
-            self._derived[index] = groups
+            self._derived[index] = by_key(index(self))
         return cast("dict[Hashable, list[Object]]", self._derived[index]).get(key, ())
 
     @cached_property

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.diagnosis.core import stuck_pods
 from podwire.diagnosis.core.diffs.layout import remedy_lines
 from podwire.diagnosis.core.model.finding import FindingKind
+from podwire.diagnosis.core.model.groups import partition
 from podwire.diagnosis.core.output.change_lines import change_lines
 from podwire.emulator.base.text.phrases import counted
 
@@ -63,7 +64,7 @@ def finding_as_json(finding: Finding) -> dict[str, Any]:
 
 def as_json(findings: Sequence[Finding], evidence: Evidence) -> dict[str, Any]:
     """Return the document of ``-o json``."""
-    problems, notes = _problems_and_notes(findings)
+    notes, problems = partition(findings, lambda finding: finding.is_note)
     return {
         "findings": [
             finding_as_json(problem) | _outage_fields(problem, evidence) for problem in problems
@@ -83,27 +84,16 @@ def _outage_fields(finding: Finding, evidence: Evidence) -> dict[str, Any]:
 
 def as_text(findings: Sequence[Finding], evidence: Evidence) -> str:
     """Return a numbered list of the problems, or one line on what was checked; then the notes."""
-    problems, notes = _problems_and_notes(findings)
+    notes, problems = partition(findings, lambda finding: finding.is_note)
     paragraphs = [_entry(number, problem) for number, problem in enumerate(problems, start=1)]
-    stuck = [note for note in notes if note.kind in stuck_pods.NOTE_KINDS]
+    stuck, others = partition(notes, lambda note: note.kind in stuck_pods.NOTE_KINDS)
     if not problems:
         paragraphs.append(_all_clear(evidence, len(stuck)))
     if notes:
-        others = [note for note in notes if note.kind not in stuck_pods.NOTE_KINDS]
         notes = [*stuck_pods.grouped(stuck), *others]
         causes = _abridged([note.cause for note in notes], MAX_NOTES_SHOWN)
         paragraphs.append("\n".join(f"Note: {cause}" for cause in causes))
     return "\n\n".join(paragraphs)
-
-
-def _problems_and_notes(findings: Sequence[Finding]) -> tuple[list[Finding], list[Finding]]:
-    problems, notes = [], []
-    for finding in findings:
-        if finding.is_note:
-            notes.append(finding)
-        else:
-            problems.append(finding)
-    return problems, notes
 
 
 def _all_clear(evidence: Evidence, stuck_count: int) -> str:

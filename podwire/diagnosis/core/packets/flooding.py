@@ -18,6 +18,8 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.diagnosis.core.model.groups import by_key
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Hashable, Iterator, Sequence
 
@@ -58,11 +60,8 @@ def _without(
     find_copies: Callable[[Sequence[Step]], Iterator[Step]],
 ) -> list[Step]:
     """Omit the steps that ``find_copies`` yields for each group of steps with the same ``key``."""
-    groups: dict[Hashable, list[Step]] = {}
-    for step in steps:
-        groups.setdefault(key(step), []).append(step)
     copies: set[int] = set()
-    for group in groups.values():
+    for group in by_key((key(step), step) for step in steps).values():
         copies.update(map(id, find_copies(group)))
     return [step for step in steps if id(step) not in copies]
 

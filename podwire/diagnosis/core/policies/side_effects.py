@@ -19,6 +19,7 @@ from podwire.agents.networkpolicy.core.rulings import pods_text
 from podwire.diagnosis.core.journal.search import after, search
 from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, with_effect
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.policies.changes import (
     SELECTED_KINDS,
     deciding_undos,
@@ -213,10 +214,7 @@ def _usable_flows(peer: _Peer, former: list[str], evidence: Evidence) -> Iterato
 
 def _notes(peers: list[_Peer]) -> Iterator[Finding]:
     """Yield one note for each policy that has some of these peers."""
-    by_policy: dict[ObjectKey, list[_Peer]] = {}
-    for peer in peers:
-        by_policy.setdefault(_key_of(peer.policy), []).append(peer)
-    for key, own in by_policy.items():
+    for key, own in by_key((_key_of(peer.policy), peer) for peer in peers).items():
         policy = own[0].policy
         texts = []
         for peer in own:

@@ -23,6 +23,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.emulator.net.rule_text import parse_rule
 
 if TYPE_CHECKING:
@@ -134,10 +135,7 @@ def one_sided(probes: Sequence[Probed]) -> Iterator[tuple[str, str]]:
 
 
 def _by_endpoint(probes: Iterable[Probed]) -> dict[str, list[Probed]]:
-    groups: dict[str, list[Probed]] = {}
-    for probe in probes:
-        groups.setdefault(probe.exchange.endpoint, []).append(probe)
-    return groups
+    return by_key((probe.exchange.endpoint, probe) for probe in probes)
 
 
 def _successful(probes: Iterable[Probed]) -> list[Probed]:

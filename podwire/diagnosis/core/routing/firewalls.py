@@ -12,10 +12,13 @@ that blocked the traffic, or else accepts only that traffic, on up to 8 machines
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
+from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.journal.machine_changes import made_in, shown_command
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.diagnosis.core.model.groups import by_key, partition
 from podwire.diagnosis.core.model.obstacle import (
     API_SERVER,
     ETCD,
@@ -103,18 +106,13 @@ def _related(entries: Iterable[Blocked]) -> list[list[Blocked]]:
     groups: list[list[Blocked]] = []
     for entry in entries:
         # A new entry joins all groups that it is related to into one.
-        joined, separate = [], []
-        for group in groups:
-            if any(_are_related(entry, member) for member in group):
-                joined += group
-            else:
-                separate.append(group)
-        groups = [*separate, [*joined, entry]]
+        joined, separate = partition(groups, partial(_is_related, entry))
+        groups = [*separate, [*chain.from_iterable(joined), entry]]
     return groups
 
 
-def _are_related(one: Blocked, other: Blocked) -> bool:
-    return one["rule"] == other["rule"] or one["purpose"] == other["purpose"]
+def _is_related(entry: Blocked, group: Iterable[Blocked]) -> bool:
+    return any(entry["rule"] == e["rule"] or entry["purpose"] == e["purpose"] for e in group)
 
 
 def _obstacle(evidence: Evidence, names: Sequence[str], group: Sequence[Blocked]) -> Obstacle:
@@ -123,11 +121,10 @@ def _obstacle(evidence: Evidence, names: Sequence[str], group: Sequence[Blocked]
     group = sorted(group, key=lambda entry: by_seriousness.index(entry["affects"]))
     worst = group[0]
 
-    by_purpose: dict[str, list[Blocked]] = {}
+    by_purpose = by_key((entry["purpose"], entry) for entry in group)
     peers: set[str] = set()
     breaks = Breaks.NOTHING
     for entry in group:
-        by_purpose.setdefault(entry["purpose"], []).append(entry)
         # The clients of a server lose nothing else, so they are no side of the obstacle.
         if entry["affects"] != "clients" or worst["affects"] == "clients":
             peers.update(_peers(evidence, entry))
@@ -189,10 +186,10 @@ def _after_flush(names: Sequence[str], entry: Blocked, evidence: Evidence) -> st
     """Return a clause on the command that has removed a dropping policy's exceptions, or ""."""
     if len(names) > 1 or not parse_rule(entry["rule"]).is_policy:
         return ""
-    chain = entry["rule"].partition("-P ")[2].partition(" ")[0]
+    name = entry["rule"].partition("-P ")[2].partition(" ")[0]
     for made in made_in((names[0], ROOT), evidence):
         removed = [each["before"] for each in made.change["effects"] if not each["after"]]
-        count = sum(rule.startswith(f"-A {chain} ") and rule.endswith("ACCEPT") for rule in removed)
+        count = sum(rule.startswith(f"-A {name} ") and rule.endswith("ACCEPT") for rule in removed)
         if count > 1:
             return f", after {shown_command(made.change)} removed {count} of its accepting rules"
     return ""

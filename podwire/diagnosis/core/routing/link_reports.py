@@ -17,6 +17,7 @@ from podwire.diagnosis.core.model.finding import (
     causing,
     with_replaced_kinds,
 )
+from podwire.diagnosis.core.model.groups import partition
 from podwire.diagnosis.core.model.obstacle import Breaks, Obstacle, listed, on_node, sides
 from podwire.diagnosis.core.routing import detours
 from podwire.diagnosis.core.routing.deviations import key_of
@@ -144,12 +145,9 @@ def _obstacles(reports: Sequence[_Report], evidence: Evidence) -> Iterator[Obsta
     """Yield the obstacles for the reports of one problem; they share a finding."""
     finding = _finding(reports, evidence)
     breaks = _BREAKS.get(reports[0].problem, Breaks.PODS | Breaks.ROUTES)
-    in_use, bypassed = [], []
-    for link in _links(reports):
-        if detours.paths_around(evidence, *link):
-            bypassed.append(link)
-        else:
-            in_use.append(link)
+    bypassed, in_use = partition(
+        _links(reports), lambda link: detours.paths_around(evidence, *link)
+    )
     for near, far in sides(in_use):
         yield Obstacle(finding, breaks, near, far)
     for near, far in sides(bypassed):

@@ -14,10 +14,12 @@ The injected faults are read only for the direction of a cut, and for the argume
 from __future__ import annotations
 
 from dataclasses import replace
+from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.diagnosis.core.model.groups import by_key, partition
 from podwire.diagnosis.core.model.obstacle import (
     MAX_NAMES,
     Breaks,
@@ -102,12 +104,7 @@ def failed_links(evidence: Evidence, failed: frozenset[str]) -> Iterator[Obstacl
             running.add(machine.name)
 
     for (effect, is_cut), links in _links_by_effect(evidence, failed).items():
-        in_use, bypassed = [], []
-        for link in links:
-            if _is_bypassed(evidence, link, is_cut=is_cut):
-                bypassed.append(link)
-            else:
-                in_use.append(link)
+        bypassed, in_use = partition(links, partial(_is_bypassed, evidence, is_cut=is_cut))
         for is_bypassed, members in ((False, in_use), (True, bypassed)):
             group = _LinkGroup(evidence, running, effect, is_cut=is_cut, is_bypassed=is_bypassed)
             yield from group.obstacles(members)
@@ -263,13 +260,9 @@ class _LinkGroup:
 
 def _directed_sides(directions: Iterable[Direction]) -> list[_Sides]:
     """Return pairs of sources and targets; sources with the same targets share a pair."""
-    targets_by_source: dict[str, set[str]] = {}
-    for source, target in directions:
-        targets_by_source.setdefault(source, set()).add(target)
-    sources_by_targets: dict[frozenset[str], set[str]] = {}
-    for source, targets in targets_by_source.items():
-        sources_by_targets.setdefault(frozenset(targets), set()).add(source)
-    return [(frozenset(sources), targets) for targets, sources in sources_by_targets.items()]
+    targets_by_source = by_key(directions)
+    by_targets = by_key((frozenset(each), source) for source, each in targets_by_source.items())
+    return [(frozenset(sources), targets) for targets, sources in by_targets.items()]
 
 
 def _faults_from(

@@ -16,6 +16,7 @@ from podwire.diagnosis.core.model.finding import (
     about_machine,
     with_replaced_kinds,
 )
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.model.obstacle import (
     API_SERVER,
     ETCD,
@@ -183,12 +184,8 @@ def _agent_label(session: Session) -> str:
 
 def _failed_agents(sessions: _Sessions) -> Iterator[Obstacle]:
     """Yield an obstacle for each external agent that is down; it has no pods and no routes."""
-    observers_by_agent: dict[str, list[str]] = {}
-    for (name, peer), session in sessions.items():
-        if _agent_label(session):
-            observers_by_agent.setdefault(peer, []).append(name)
-
-    for label, observers in observers_by_agent.items():
+    observed = ((peer, name) for (name, peer), each in sessions.items() if _agent_label(each))
+    for label, observers in by_key(observed).items():
         node = in_natural_order(observers)[0]
         agent = sessions[node, label]["agent"]
         command = ["serf", "force-leave"]

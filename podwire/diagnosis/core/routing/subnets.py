@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.diagnosis.core.model.evidence import has_lost_sandbox
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.model.obstacle import (
     Breaks,
     Obstacle,
@@ -216,9 +217,7 @@ def _with_deletion(action: str, pods: Sequence[Object], cordoned: Sequence[str] 
     commands = []
     if cordoned:
         commands.append(Command("kubectl cordon", tuple(in_natural_order(cordoned))))
-    by_namespace: dict[str, list[str]] = {}
-    for pod in pods:
-        by_namespace.setdefault(namespace_of(pod), []).append(f"pod/{name_of(pod)}")
+    by_namespace = by_key((namespace_of(pod), f"pod/{name_of(pod)}") for pod in pods)
     for namespace, names in by_namespace.items():
         option = () if namespace == "default" else ("-n", namespace)
         commands.append(Command("kubectl delete", (*option, *names)))

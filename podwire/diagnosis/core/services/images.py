@@ -6,6 +6,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.services.containers import LOAD_IMAGE, container_statuses
 from podwire.diagnosis.core.views.objects import containers_of, label, listed, port_numbers, subject
 from podwire.emulator.base.commands import advise
@@ -25,10 +26,7 @@ def with_pulls_merged(findings: Sequence[Finding]) -> list[Finding]:
 
     A pod whose image was edited has another remedy, which undoes that edit.
     """
-    by_remedy: dict[str, list[Finding]] = {}
-    for finding in findings:
-        if finding.kind == FindingKind.POD_IMAGE:
-            by_remedy.setdefault(finding.remedy, []).append(finding)
+    by_remedy = by_key((e.remedy, e) for e in findings if e.kind == FindingKind.POD_IMAGE)
     result = []
     for finding in findings:
         if finding.kind != FindingKind.POD_IMAGE:

@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, Removal, removing
+from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.views.objects import label, listed, machine_of
 from podwire.diagnosis.core.views.places import NetworkNamespace, places
 from podwire.emulator.base.commands import Command
@@ -97,10 +98,7 @@ def shared_with_devices(evidence: Evidence) -> dict[str, Finding]:
 
 
 def _by_address(evidence: Evidence) -> dict[str, list[_Holder]]:
-    by_address: dict[str, list[_Holder]] = {}
-    for holder in _holders(evidence):
-        by_address.setdefault(holder.address, []).append(holder)
-    return by_address
+    return by_key((holder.address, holder) for holder in _holders(evidence))
 
 
 def _holders(evidence: Evidence) -> Iterator[_Holder]:
