@@ -66,6 +66,10 @@ class _Leg(NamedTuple):
         """The timeout of the Gateway's rule, if it has one."""
         return self.decision.time_limit if self.decision else None
 
+    def taken_by(self, attempt: Attempt) -> Attempt:
+        """Return the client's attempt with this leg's URL, proxy and decision."""
+        return replace(attempt, destination=self.url, decision=self.decision, proxy=self.proxy)
+
 
 async def with_backend(prober: Prober, target: Target, attempt: Attempt) -> Attempt:
     """Add a Gateway's decision, and a proxy's first attempt whose failure reaches the client."""
@@ -122,14 +126,8 @@ async def _with_failed_leg(
         # The replicas before this one work, and the others are assumed to be like it.
         failing_replicas = _count_replicas(leg, legs[index:])
         share = leg.share * onward.share * failing_replicas / _count_replicas(leg, legs)
-        return replace(
-            attempt,
-            destination=leg.url,
-            decision=leg.decision,
-            proxy=leg.proxy,
-            backend=replace(onward, client=leg.proxy.of_version(version_of(failures[0].address))),
-            share=share,
-        )
+        backend = replace(onward, client=leg.proxy.of_version(version_of(failures[0].address)))
+        return replace(leg.taken_by(attempt), backend=backend, share=share)
     if odd := _odd_backend(working):
         return _with_odd_backend(prober, attempt, odd)
     return await _with_exceeded_limit(prober, attempt, request, working)
@@ -162,15 +160,8 @@ def _with_odd_backend(prober: Prober, attempt: Attempt, leg: _Leg) -> Attempt:
         exchanges=tuple(probe.exchange for probe in probes),
         share=1.0,
     )
-    return replace(
-        attempt,
-        destination=leg.url,
-        decision=leg.decision,
-        proxy=leg.proxy,
-        backend=backend,
-        share=leg.share,
-        onward=tuple(other for other in attempt.onward if other is not leg.served),
-    )
+    others = tuple(other for other in attempt.onward if other is not leg.served)
+    return replace(leg.taken_by(attempt), backend=backend, share=leg.share, onward=others)
 
 
 def _has_timed_out(request: Exchange) -> bool:
@@ -204,7 +195,7 @@ async def _with_exceeded_limit(
             # The other replicas of the proxy are assumed to be like this one.
             share=leg.share * slow_share,
         )
-        attempt = replace(attempt, destination=leg.url, decision=decision, proxy=leg.proxy)
+        attempt = replace(leg.taken_by(attempt), decision=decision)
         return _as_failure(prober, attempt, request, decision)
     return attempt
 

@@ -23,8 +23,9 @@ from podwire.diagnosis.core.views.objects import (
     label,
     listed,
     ports_of,
+    subject,
 )
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, namespace_of
 from podwire.emulator.kube.changes.records import key_of
 from podwire.emulator.kube.changes.undo import described, differences_of
 from podwire.emulator.kube.client.meta import created_at
@@ -51,13 +52,9 @@ def former_owner(value: str | int, evidence: Evidence) -> FormerOwner | None:
         before = change["before"]
         if before is None or key_of(before)[:2] != ("", "Service") or not _takes(change, value):
             continue
-        if value not in frontend_keys(_today(before, evidence) or {}):
+        if value not in frontend_keys(evidence.get(*subject("Service", before)) or {}):
             return FormerOwner(before, change)
     return None
-
-
-def _today(service: Object, evidence: Evidence) -> Object | None:
-    return evidence.get("Service", name_of(service), namespace_of(service))
 
 
 def _takes(change: ObjectChange, value: str | int) -> bool:
@@ -128,7 +125,7 @@ def _history(former: FormerOwner, evidence: Evidence) -> str:
 
 def _whereabouts(former: FormerOwner, value: str | int, evidence: Evidence) -> str:
     """Return a parenthesis with what a Service has in place of a lost value, or ""."""
-    service = _today(former.service, evidence)
+    service = evidence.get(*subject("Service", former.service))
     if service is None:
         return ""
     if isinstance(value, int):

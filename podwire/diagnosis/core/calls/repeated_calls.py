@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from podwire.agents.controllers.shared.core.backends import is_headless
+from podwire.agents.networkpolicy.core.rulings import DNS_PORT
 from podwire.diagnosis.core import causes
 from podwire.diagnosis.core.calls.stale_addresses import with_stale_address
 from podwire.diagnosis.core.changes.listing import with_changes
@@ -23,7 +24,7 @@ from podwire.diagnosis.core.model.attempt import (
 from podwire.diagnosis.core.model.families import only, version_of
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
 from podwire.diagnosis.core.services.activity import is_loopback
-from podwire.diagnosis.core.services.addresses import about_address, services_at
+from podwire.diagnosis.core.services.addresses import about_address, is_unused
 from podwire.diagnosis.core.services.sockets import open_ports
 from podwire.diagnosis.core.views.objects import (
     label,
@@ -34,14 +35,12 @@ from podwire.diagnosis.core.views.objects import (
 )
 from podwire.diagnosis.core.views.resolvers import query_protocol, resolver_of
 from podwire.emulator.kube.apimachinery.objects import items
-from podwire.emulator.net.addr import join_host_port, parse_address
+from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.dns.core.resolv_conf import parse_resolv_conf
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.host.control.container_activity import FailedCall
-
-DNS_PORT: Final = 53
 
 
 def flow_of(call: FailedCall, pod: Object, evidence: Evidence) -> Flow | None:
@@ -91,7 +90,7 @@ def attempt_for(
 
 def failed_attempt(flow: Flow, failure: Failure | None, evidence: Evidence) -> Attempt | None:
     """Return a flow as an attempt, given the failure of its walk; None if nothing is known."""
-    if failure is None and _has_no_owner(flow.address, evidence):
+    if failure is None and is_unused(flow.address, evidence):
         # A walk ends without a result where it leaves the cluster.
         protocol, address = flow.protocol, flow.address
         silence = Exchange("connect", protocol, address, flow.port, "timeout", "no response")
@@ -101,16 +100,10 @@ def failed_attempt(flow: Flow, failure: Failure | None, evidence: Evidence) -> A
     return replace(attempt_of(failure, failure.exchanges[0], evidence), is_observed=True)
 
 
-def _has_no_owner(address: str, evidence: Evidence) -> bool:
-    is_of_pod = address in evidence.pods_by_address or address in evidence.owners
-    is_of_machine = parse_address(address) in evidence.topology.by_address
-    return not (is_of_pod or is_of_machine or services_at(address, evidence))
-
-
 def _outside_cluster(attempt: Attempt, evidence: Evidence) -> Finding | None:
     """Explain a failed connection to an address that nothing in the cluster has."""
     address = attempt.destination.host
-    if attempt.lookup or not _has_no_owner(address, evidence):
+    if attempt.lookup or not is_unused(address, evidence):
         return None
     cause = f"No pod, Service or machine of the cluster has the address {address}."
     remedy = "Use the name of a Service, or check the server outside the cluster."

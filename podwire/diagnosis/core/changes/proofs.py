@@ -19,7 +19,8 @@ from podwire.diagnosis.core.model.finding import FindingKind
 from podwire.diagnosis.core.services.activity import failed_calls, last_line
 from podwire.diagnosis.core.services.containers import container_statuses
 from podwire.diagnosis.core.services.sockets import is_closed, listeners_at
-from podwire.diagnosis.core.views.objects import condition, events_of, subject
+from podwire.diagnosis.core.views.objects import condition, containers_of, events_of, subject
+from podwire.diagnosis.core.views.selectors import pod_template
 from podwire.emulator.kube.apimachinery.objects import dig, items
 from podwire.emulator.kube.client.meta import created_at, parse_time
 
@@ -100,7 +101,7 @@ def _new_needs(undo: Undo, kind: FindingKind) -> set[str]:
 
 
 def _needs(source: Object | None, kind: FindingKind) -> set[str]:
-    template = _template(source)
+    template = pod_template(source)
     needs = {reference.name for reference in references_of(template, "")}
     for field, value in _values(template.get("spec")):
         if field in _REQUESTS[kind] and value:
@@ -210,16 +211,8 @@ def _has_never_worked(undo: Undo, pod: Object, evidence: Evidence) -> bool:
 # The parts of a change
 
 
-def _template(source: Object | None) -> Object:
-    """Return a pod, or the template of a workload."""
-    return dig(source, "spec", "template") or source or {}
-
-
 def _containers(source: Object | None) -> dict[str, Object]:
-    spec = _template(source).get("spec")
-    return {
-        each["name"]: each for each in (*items(spec, "initContainers"), *items(spec, "containers"))
-    }
+    return {each["name"]: each for each in containers_of(pod_template(source))}
 
 
 def _failing_container(undo: Undo, pod: Object) -> tuple[Object, Object]:

@@ -11,11 +11,11 @@ import re
 from itertools import chain
 from typing import TYPE_CHECKING, Final
 
+from podwire.agents.networkpolicy.core.model import Policy
 from podwire.diagnosis.core.model.finding import Subject
-from podwire.diagnosis.core.services.addresses import is_unused, is_within
-from podwire.diagnosis.core.views.objects import SERVICE_NAME, subject
-from podwire.diagnosis.core.views.selectors import WITH_PODS, pod_labels
-from podwire.emulator.kube.apimachinery.labels import from_label_selector, service_selects
+from podwire.diagnosis.core.services.addresses import frontend_keys, is_unused, is_within
+from podwire.diagnosis.core.views.objects import SERVICE_NAME, selects, subject
+from podwire.diagnosis.core.views.selectors import WITH_PODS
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
 from podwire.emulator.kube.changes.records import key_of, object_of
 from podwire.emulator.kube.changes.undo import differences_of
@@ -114,9 +114,9 @@ def _has_joined_a_service(creation: ObjectChange, scope: Scope) -> bool:
     # Timestamps have whole seconds, and the objects of one manifest are created together.
     earlier = creation["time"] - 2
     for service in scope.services:
-        if not _selects(service, obj) or created_at(service) > earlier:
+        if not selects(service, obj) or created_at(service) > earlier:
             continue
-        if any(_selects(service, pod) and created_at(pod) < earlier for pod in scope.pods):
+        if any(selects(service, pod) and created_at(pod) < earlier for pod in scope.pods):
             return True
     return False
 
@@ -145,36 +145,19 @@ def _is_on_path(obj: Object, scope: Scope) -> bool:
     if kind == "Gateway" and with_group in scope.subjects:
         return True
     if kind in WITH_PODS:
-        return any(_selects(service, obj) for service in scope.services)
+        return any(selects(service, obj) for service in scope.services)
     if kind == "Service":
-        return _has_address(obj, scope)
+        return not frontend_keys(obj).isdisjoint((*scope.addresses, *scope.ports))
     if kind in ("EndpointSlice", "Endpoints"):
         name = labels_of(obj).get(SERVICE_NAME, name_of(obj))
         return Subject("Service", name, namespace_of(obj)) in scope.subjects
     if key_of(obj)[:2] == ("networking.k8s.io", "NetworkPolicy"):
-        return scope.needs_network and any(_applies_to(obj, pod) for pod in scope.pods)
+        policy = Policy({"spec": {}, **obj})  # of a very large object, the journal has no spec
+        selected = (policy.selects(namespace_of(pod), labels_of(pod)) for pod in scope.pods)
+        return scope.needs_network and any(selected)
     if kind == "Ingress" or key_of(obj).group == _GATEWAY_GROUP:
         return any(covers(pattern, host) for pattern in _hosts_of(obj) for host in scope.hosts)
     return False
-
-
-def _selects(service: Object, pod_or_workload: Object) -> bool:
-    is_selected = service_selects(service["spec"].get("selector"), pod_labels(pod_or_workload))
-    return is_selected and namespace_of(service) == namespace_of(pod_or_workload)
-
-
-def _has_address(service: Object, scope: Scope) -> bool:
-    spec = service["spec"]
-    addresses = (*items(spec, "clusterIPs"), *items(spec, "externalIPs"))
-    node_ports = (port.get("nodePort") for port in items(spec, "ports"))
-    return not scope.addresses.isdisjoint(addresses) or not scope.ports.isdisjoint(node_ports)
-
-
-def _applies_to(policy: Object, pod: Object) -> bool:
-    selector = from_label_selector(dig(policy, "spec", "podSelector") or {})
-    if selector is None or namespace_of(policy) != namespace_of(pod):
-        return False
-    return selector.matches(labels_of(pod))
 
 
 def _hosts_of(obj: Object) -> Iterator[str]:

@@ -15,6 +15,7 @@ from podwire.diagnosis.core.commands.kubectl_calls import parse_call, printed_ob
 from podwire.diagnosis.core.model.finding import Subject, remedy_in
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.views.claim_owners import CLAIM, claims_by_owner
+from podwire.diagnosis.core.views.objects import label_of
 from podwire.diagnosis.core.views.pod_sources import workload_of
 from podwire.emulator.kube.apimachinery import labels
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
@@ -61,16 +62,11 @@ class Loss(NamedTuple):
     is_ephemeral: bool = False
 
     def __str__(self) -> str:
-        kind, name, namespace = self.lost
+        kind, name, _ = self.lost
         if kind not in _CONTENTS:
-            return f"the claims of {_label(self.lost)} and their files"
-        what = f"every selected {kind}" if name == _ALL else _label(Subject(kind, name, namespace))
+            return f"the claims of {kind} {label_of(self.lost)} and their files"
+        what = f"every selected {kind}" if name == _ALL else f"{kind} {label_of(self.lost)}"
         return f"{what} and {_CONTENTS[kind]}"
-
-
-def _label(about: Subject) -> str:
-    prefix = "" if about.namespace in ("", "default") else f"{about.namespace}/"
-    return f"{about.kind} {prefix}{about.name}"
 
 
 def losses_of(command_line: str, evidence: Evidence) -> list[Loss]:

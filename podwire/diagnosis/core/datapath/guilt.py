@@ -18,6 +18,7 @@ from podwire.diagnosis.core.datapath import user_addresses
 from podwire.diagnosis.core.journal.machine_changes import (
     origin_of,
 )
+from podwire.diagnosis.core.model.families import host_prefix, prefix_length
 from podwire.diagnosis.core.packets.journey import place_of
 from podwire.diagnosis.core.routing.deletions import discarded_subnets
 from podwire.diagnosis.core.routing.deviations import (
@@ -223,8 +224,8 @@ def _is_stray(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> b
 def _leads_to_its_pod(route: Mismatch, place: NetworkNamespace, evidence: Evidence) -> bool:
     """Return whether it is a plain host route to a pod's own veth, as a user's CNI plugin adds."""
     veth = place.device(route["device"])
-    address, _, length = route["subject"].partition("/")
-    if veth is None or veth["master"] or length != ("32" if place.version == 4 else "128"):
+    address = route["subject"].partition("/")[0]
+    if veth is None or veth["master"] or route["subject"] != host_prefix(address):
         return False
     if not place.is_machine or route["found"] != f"{route['subject']} dev {veth['name']}":
         return False
@@ -265,11 +266,6 @@ def _has_decided(deviation: Mismatch, lookup: Step) -> bool:
     if kind == "foreign-address" and route["type"] == "local":
         return True
     return route["dst"] == prefix
-
-
-def prefix_length(prefix: str) -> int:
-    """Return the length of a prefix in CIDR notation."""
-    return int(prefix.partition("/")[2])
 
 
 def _rate_rules(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> Guilt:

@@ -15,7 +15,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.diagnosis.core.datapath.guilt import prefix_length
 from podwire.diagnosis.core.datapath.loss import ROUTING_DROPS
 from podwire.diagnosis.core.journal.machine_changes import (
     SAME_MISTAKE_S,
@@ -25,12 +24,13 @@ from podwire.diagnosis.core.journal.machine_changes import (
     shown_command,
     undo_everywhere,
 )
+from podwire.diagnosis.core.model.families import prefix_length
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, removing
 from podwire.diagnosis.core.model.obstacle import listed
 from podwire.diagnosis.core.packets.journey import outermost_header, place_of
 from podwire.diagnosis.core.routing.deletions import undo_of
 from podwire.diagnosis.core.services.addresses import frontend_of, is_within
-from podwire.diagnosis.core.views.places import is_static_router, place_at
+from podwire.diagnosis.core.views.places import is_static_router, place_at, route_to
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.net.rule_text import saved_arguments
 from podwire.emulator.net.steps import RuleOwner
@@ -165,9 +165,8 @@ def _failed_lookups(loss: Loss, place: NetworkNamespace) -> Iterator[_Lookup]:
         return
     if loss.end is None and place == loss.place:
         # The packet was never sent, so no step shows the route that has rejected it.
-        routes = (each for each in place.state["routes"] if each["table"] == "main")
-        covering = [each["dst"] for each in routes if is_within(loss.address, each["dst"])]
-        yield _Lookup("", loss.address, "", max(covering, key=prefix_length, default=""), "main")
+        used = route_to(loss.address, place.state["routes"])
+        yield _Lookup("", loss.address, "", used["dst"] if used else "", "main")
     for step, address in loss.lookups_at(place):
         # A packet that fails a check of its source has come by the wrong device.
         has_arrived = loss.reason != "martian" and loss.has_reached(address, step)

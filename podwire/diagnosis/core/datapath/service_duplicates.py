@@ -19,7 +19,8 @@ from podwire.diagnosis.core.services.addresses import frontend_of, services_at
 from podwire.diagnosis.core.views.objects import label, machine_of, subject
 from podwire.diagnosis.core.views.places import place_at, places
 from podwire.emulator.base.remedy import Remedy
-from podwire.emulator.kube.apimachinery.objects import items, name_of
+from podwire.emulator.kube.apimachinery.objects import name_of
+from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import created_at
 
 if TYPE_CHECKING:
@@ -48,7 +49,8 @@ def check_service_duplicates(evidence: Evidence) -> Iterator[Finding]:
             if device is None or device["kind"] != "underlay" or not device["up"]:
                 continue
             for service in services_at(_address_of(made), evidence):
-                if _is_from_metallb(_address_of(made), service):
+                is_of_metallb = not service["spec"].get("loadBalancerClass")
+                if is_of_metallb and _address_of(made) in addresses_of(service):
                     yield _describe(place, made, service, evidence)
                     break
 
@@ -85,11 +87,6 @@ def _node_machines(evidence: Evidence) -> set[str]:
 
 def _address_of(made: Made) -> str:
     return made.effect["subject"].partition("/")[0]
-
-
-def _is_from_metallb(address: str, service: Object) -> bool:
-    assigned = [each.get("ip") for each in items(service, "status", "loadBalancer", "ingress")]
-    return address in assigned and not service["spec"].get("loadBalancerClass")
 
 
 def _describe(place: NetworkNamespace, made: Made, service: Object, evidence: Evidence) -> Finding:

@@ -26,7 +26,7 @@ from __future__ import annotations
 import math
 from dataclasses import replace
 from itertools import chain, combinations, dropwhile
-from typing import TYPE_CHECKING, Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
 from podwire.diagnosis.core.datapath import foreign_rules, removals, user_addresses
 from podwire.diagnosis.core.datapath.guilt import Guilt, guilt_of
@@ -42,6 +42,7 @@ from podwire.diagnosis.core.routing.deviations import (
     deviations_at,
     removal_for,
 )
+from podwire.emulator.host.control.node_state import Mismatch
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -51,12 +52,13 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding, Trial
     from podwire.diagnosis.core.views.places import NetworkNamespace
-    from podwire.emulator.host.control.node_state import Mismatch
 
 # Each change costs one walk; the newest ones are tried.
 MAX_TRIALS: Final = 32
 # The suspects of one loss that are also tried in pairs.
 MAX_PAIRED: Final = 4
+# A deviation in which no field applies.
+_BLANK: Final = cast("Mismatch", dict.fromkeys(Mismatch.__required_keys__, ""))
 
 
 class Suspect(NamedTuple):
@@ -251,19 +253,10 @@ def _reset_sysctls(place: NetworkNamespace, evidence: Evidence) -> Iterator[Mism
         effect = made.effect
         if made.is_removal and effect["kind"] == "sysctl" and effect["after"]:
             yield {
-                "daemon": "",
-                "peer": "",
-                "pod": "",
-                "aspect": "",
-                "reason": "",
-                "repair": "",
+                **_BLANK,
                 "kind": "sysctl",
                 "subject": effect["subject"],
                 "wanted": effect["before"],
                 "found": effect["after"],
                 "device": effect["device"],
-                "table": "",
-                "affects": "",
-                "diverted": "",
-                "table_route": "",
             }

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.journal.machine_changes import all_removals
 from podwire.diagnosis.core.services.addresses import is_within, services_at
-from podwire.diagnosis.core.views.places import machine_with, places
+from podwire.diagnosis.core.views.places import machine_with, places, route_to
 from podwire.emulator.net.addr import parse_address
 
 if TYPE_CHECKING:
@@ -26,7 +26,7 @@ def serves(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> bool:
     """Return whether a deviation is a user's address that was dialed, or leads to its machine."""
     dialed, evidence = loss.exchange.address, loss.evidence
     if deviation["kind"] == "foreign-address":
-        return _address_of(deviation) == dialed and not is_of_cluster(dialed, evidence)
+        return deviation["found"].startswith(f"{dialed}/") and not is_of_cluster(dialed, evidence)
     gateway = gateway_for(loss, place, deviation)
     if not gateway:
         return False
@@ -46,12 +46,7 @@ def gateway_for(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> str
     kind, prefix = deviation["kind"], deviation["subject"]
     if kind not in ("foreign-route", "foreign-rule") or not is_within(dialed, prefix):
         return ""
-    in_table = [
-        route
-        for route in place.state["routes"]
-        if route["table"] == deviation["table"] and is_within(dialed, route["dst"])
-    ]
-    route = max(in_table, key=lambda each: int(each["dst"].partition("/")[2]), default=None)
+    route = route_to(dialed, place.state["routes"], deviation["table"])
     if route is None or not route["via"] or (kind == "foreign-route" and route["dst"] != prefix):
         return ""
     # A discarding route can precede a working one for the same prefix.
@@ -60,10 +55,6 @@ def gateway_for(loss: Loss, place: NetworkNamespace, deviation: Mismatch) -> str
     if is_of_cluster(dialed, evidence) or not _machine_at(route["via"], evidence):
         return ""
     return route["via"]
-
-
-def _address_of(deviation: Mismatch) -> str:
-    return deviation["found"].partition("/")[0]
 
 
 def _machine_at(address: str, evidence: Evidence) -> str:

@@ -47,6 +47,7 @@ from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, name
 from podwire.emulator.kube.client.addon_kinds import BUILT_IN_LABEL
 from podwire.emulator.userland.dns.core.checks import full_name
 from podwire.emulator.userland.dns.core.cluster import MAX_ALIASES
+from podwire.emulator.userland.ingress.core.rules import external_name_of
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -66,6 +67,11 @@ class ServiceName(NamedTuple):
     namespace: str
     host: str = ""
     domain: str = ""
+
+    @property
+    def subject(self) -> Subject:
+        """The Service as the subject of a finding."""
+        return Subject("Service", self.service, self.namespace)
 
     def find(self, evidence: Evidence) -> Object | None:
         """Return the Service with this name, or None if it does not exist."""
@@ -142,7 +148,6 @@ class _Hint(NamedTuple):
 def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
     """Explain the name of a Service that does not exist, with what was probably meant."""
     cause = f"There is no Service {name.service} in namespace {name.namespace}"
-    about = Subject("Service", name.service, name.namespace)
     if deletion := deletion_of(name, evidence):
         return _deleted(name, deletion, evidence)
     hint = (
@@ -153,15 +158,13 @@ def why_no_service(name: ServiceName, evidence: Evidence) -> Finding:
     )
     if hint is None:
         remedy = Remedy("Create it, or use a name from", "kubectl get services -A")
-        return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, about)
-    return Finding(hint.kind, Depth.SERVICE, f"{cause}; {hint.clause}", hint.remedy, about)
+        return Finding(FindingKind.NAME_UNKNOWN, Depth.SERVICE, cause, remedy, name.subject)
+    return Finding(hint.kind, Depth.SERVICE, f"{cause}; {hint.clause}", hint.remedy, name.subject)
 
 
 def deletion_of(name: ServiceName, evidence: Evidence) -> Undo | None:
     """Return the undo that creates a Service again, if the journal shows that it was deleted."""
-    return (
-        search(evidence).deletions().about(Subject("Service", name.service, name.namespace)).first()
-    )
+    return search(evidence).deletions().about(name.subject).first()
 
 
 def _deleted(name: ServiceName, deletion: Undo, evidence: Evidence) -> Finding:
@@ -170,8 +173,9 @@ def _deleted(name: ServiceName, deletion: Undo, evidence: Evidence) -> Finding:
     if hint := _in_other_namespace(name, evidence) or _misspelled(name, evidence):
         consequence += f"; {hint.clause}"
     remedy = by_undoing(deletion, "Create it again")
-    about = Subject("Service", name.service, name.namespace)
-    finding = Finding(FindingKind.NAME_DELETED, Depth.SERVICE, deletion.clause, remedy, about)
+    finding = Finding(
+        FindingKind.NAME_DELETED, Depth.SERVICE, deletion.clause, remedy, name.subject
+    )
     return causing(finding, consequence)
 
 
@@ -295,17 +299,10 @@ def _about_alias(alias: Object, reason: str, remedy: str = "") -> Finding:
     return about_service(FindingKind.EXTERNAL_NAME, alias, cause, remedy)
 
 
-def _alias_target(service: Object) -> str:
-    """Return the name that a Service is an alias of, or ""; other types ignore externalName."""
-    if service["spec"].get("type") != "ExternalName":
-        return ""
-    return str(service["spec"]["externalName"]).rstrip(".")
-
-
 def alias_of_address(service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if the chain of aliases that starts at a Service ends at an IP address."""
     for _ in range(MAX_ALIASES):
-        target = _alias_target(service)
+        target = external_name_of(service).rstrip(".")
         if not target:
             return None
         if target.replace(".", "").isdigit():
@@ -327,7 +324,7 @@ def alias_of_address(service: Object, evidence: Evidence) -> Finding | None:
 
 def _broken_alias(service: Object, evidence: Evidence) -> Finding | None:
     """Return a finding if an ExternalName cannot resolve, whatever external servers know."""
-    target = _alias_target(service)
+    target = external_name_of(service).rstrip(".")
     if not target:
         return None
     if finding := alias_of_address(service, evidence):

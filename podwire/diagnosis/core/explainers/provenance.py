@@ -18,7 +18,7 @@ from dataclasses import replace
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.datapath import foreign_rules, removals
-from podwire.diagnosis.core.datapath.guilt import Guilt, prefix_length
+from podwire.diagnosis.core.datapath.guilt import Guilt
 from podwire.diagnosis.core.datapath.loss import Loss, losses_of
 from podwire.diagnosis.core.datapath.suspects import (
     Suspect,
@@ -26,6 +26,7 @@ from podwire.diagnosis.core.datapath.suspects import (
     joint_removal,
     prime_suspect,
 )
+from podwire.diagnosis.core.model.families import prefix_length
 from podwire.diagnosis.core.model.finding import as_clause, removing
 from podwire.diagnosis.core.obstacles.survey import obstacles, why_stale
 from podwire.diagnosis.core.routing.deletions import announced_from

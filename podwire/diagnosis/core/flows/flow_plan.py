@@ -12,14 +12,16 @@ from itertools import chain, islice
 from typing import TYPE_CHECKING, Final, Literal, NamedTuple, cast
 
 from podwire.agents.controllers.shared.core.backends import is_headless
+from podwire.agents.networkpolicy.core.rulings import DNS_PORT
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.model.families import only, version_of
 from podwire.diagnosis.core.model.groups import by_key
+from podwire.diagnosis.core.routing.relevance import has_all_sessions
 from podwire.diagnosis.core.services.addresses import is_within, node_at, services_at
 from podwire.diagnosis.core.services.closed_host_ports import is_meant_to_serve
 from podwire.diagnosis.core.services.pods import is_ready
 from podwire.diagnosis.core.services.proxy_pods import backends
-from podwire.diagnosis.core.services.sockets import is_closed, listeners_at
+from podwire.diagnosis.core.services.sockets import is_closed, open_ports
 from podwire.diagnosis.core.views.host_ports import HostPort, host_ports
 from podwire.diagnosis.core.views.objects import (
     endpoints_of,
@@ -48,7 +50,6 @@ MAX_PORTS_PER_POD: Final = 4
 # Nodes with changed kernels, from which every Service is followed.
 MAX_CHANGED_NODES: Final = 3
 _PROTOCOLS: Final = ("tcp", "udp")
-_DNS_PORT: Final = 53
 
 
 class _Target(NamedTuple):
@@ -174,11 +175,9 @@ class _Plan:
 
     def _open_ports(self, address: str) -> list[_Target]:
         """Return the lowest TCP ports on which a pod accepts connections."""
-        listeners = listeners_at(address, self._evidence)
         # UDP is omitted, because a client's unconnected socket looks like a server's.
-        ports = {listener["port"] for listener in listeners if listener["protocol"] == "tcp"}
         targets = []
-        for port in sorted(ports):
+        for port in open_ports(address, "tcp", self._evidence):
             if is_closed(address, port, "tcp", self._evidence):
                 continue  # the socket is bound to another address
             targets.append(_Target(address, port, "tcp"))
@@ -209,7 +208,7 @@ class _Plan:
         yield from self._to_servers()
         # On one segment, sessions that are up already show that the machines reach each other.
         states = self._evidence.nodes.values()
-        if self._evidence.topology.is_routed or not all(map(_has_all_sessions, states)):
+        if self._evidence.topology.is_routed or not all(map(has_all_sessions, states)):
             pings = [_ping(node.source) for node in self._nodes]
             yield from _sample(self._nodes + self._outside, pings)
 
@@ -380,7 +379,7 @@ class _Plan:
                     self._endpoint_counts |= dict.fromkeys((internal, *external), count)
                     frontends.internal.append(internal)
                     frontends.external.extend(external)
-                elif protocol == "udp" or port["port"] == _DNS_PORT:
+                elif protocol == "udp" or port["port"] == DNS_PORT:
                     frontends.dns.append(internal)
         return frontends
 
@@ -401,7 +400,7 @@ class _Plan:
         revisions = []
         for node in self._nodes:
             state = self._evidence.nodes[node.node]
-            is_working = not state["daemon_faults"] and _has_all_sessions(state)
+            is_working = not state["daemon_faults"] and has_all_sessions(state)
             if is_working and state["proxy"]["version"]:
                 revisions.append(state["proxy"]["version"])
         return min(revisions, default=float("inf"))
@@ -442,8 +441,3 @@ def _is_changed(state: NodeState) -> bool:
     """Return whether a machine's kernel differs from what its daemons want."""
     root = state["namespaces"][0]
     return bool(state["mismatches"] or root["deviations"] or root["has_user_rules"])
-
-
-def _has_all_sessions(state: NodeState) -> bool:
-    """Return whether all sessions of a machine's daemons are up."""
-    return all(session["up"] for session in state["sessions"])

@@ -19,7 +19,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.datapath.user_addresses import is_added, is_of_cluster
-from podwire.diagnosis.core.journal.machine_changes import made_in
+from podwire.diagnosis.core.journal.machine_changes import made_in, parse_route
 from podwire.diagnosis.core.model.families import DEFAULT_ROUTES
 from podwire.diagnosis.core.model.finding import Removal
 from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED, reported
@@ -42,15 +42,6 @@ Network = IPv4Network | IPv6Network
 
 # For one route, rule or address; more would not be a readable command.
 MAX_EXCEPTIONS: Final = 8
-# What an ip rule without a table does to packets.
-_NO_ROUTE: Final[Route] = {
-    "dst": "",
-    "via": "",
-    "device": "",
-    "type": "blackhole",
-    "protocol": "",
-    "table": "",
-}
 
 
 class Overlap(NamedTuple):
@@ -152,7 +143,8 @@ def _of_rule(
     if "lookup" in options:
         routes = _table(place, options["lookup"])
     else:
-        routes = [{**_NO_ROUTE, "dst": str(selected)}]
+        # An ip rule without a table discards packets.
+        routes = [parse_route(str(selected), "blackhole")]
     taken = [
         (max(_prefix(each), selected, key=lambda network: network.prefixlen), each)
         for each in routes
@@ -204,11 +196,7 @@ def _replaced_by(route: Route, place: NetworkNamespace, evidence: Evidence) -> R
         if not made.has_replaced_route:
             continue
         if route in _matching_routes(place, made.effect["after"].split(" ")):
-            words = made.effect["before"].split(" ")
-            options = dict(reversed([*pairwise(words)]))
-            via, device = options.get("via", ""), options.get("dev", "")
-            kind = words[0] if words[0].isalpha() and words[0] != "default" else "unicast"
-            return {**route, "type": kind, "via": via, "device": device}
+            return parse_route(route["dst"], made.effect["before"])
     return None
 
 

@@ -26,7 +26,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from podwire.diagnosis.core.model.attempt import Failure
 from podwire.diagnosis.core.model.groups import by_key
-from podwire.diagnosis.core.packets.exchanges import probed, with_directions
+from podwire.diagnosis.core.packets.exchanges import failed_outcome, probed, with_directions
 from podwire.emulator.host.control.walks import CONNECT, FROM_SERVER, Frame, Turn
 
 if TYPE_CHECKING:
@@ -228,13 +228,7 @@ class Path:
         if self.stage != CONNECT:
             purpose = "full-size"
             text = "small packets pass, but a full-size one is lost"
-        outcome = self.outcome or {
-            "ok": False,
-            "text": text,
-            "answered": False,
-            "round_trip_s": None,
-            "failure": "",
-        }
+        outcome = self.outcome or failed_outcome(text, answered=False)
         probe = {"kind": self.flow.protocol, "dst": self.flow.address, "port": self.flow.port}
         steps = with_directions(self.steps, routers) if routers else self.steps
         exchange = probed(purpose, cast("Any", probe), outcome, steps).exchange

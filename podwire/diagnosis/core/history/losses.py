@@ -11,16 +11,17 @@ import re
 from operator import itemgetter
 from typing import TYPE_CHECKING, Final, NamedTuple
 
-from podwire.agents import networks
 from podwire.diagnosis.core.history.periods import MAX_AGE_S, Period, merged
 from podwire.diagnosis.core.model.attempt import Flow
 from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.packets.journey import with_port
+from podwire.diagnosis.core.policies.drops import dropping_direction
 from podwire.diagnosis.core.services.addresses import node_at, services_at
-from podwire.diagnosis.core.services.sockets import is_closed, listeners_at
+from podwire.diagnosis.core.services.sockets import is_closed
 from podwire.diagnosis.core.views.objects import endpoints_of, label, ports_of, protocol_of
 from podwire.emulator.base.text.phrases import quoted
+from podwire.emulator.kube.client.meta import is_deleting
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -133,10 +134,8 @@ def why_dropped(loss: Loss, evidence: Evidence) -> str:
         return f"nothing listened on port {flow['port']} of {server}"
     if _NO_ENDPOINTS.search(detail):
         return "the Service had no ready endpoints"
-    patterns = networks.find(evidence.network).policy_drops if evidence.network else {}
-    for direction, pattern in patterns.items():
-        if re.search(pattern, detail):
-            return f"the {direction} rules of a network policy dropped them on {loss.node}"
+    if direction := dropping_direction(detail, evidence):
+        return f"the {direction} rules of a network policy dropped them on {loss.node}"
     return f"{loss.node} dropped them ({quoted(detail or reason)})"
 
 
@@ -164,9 +163,8 @@ def _is_served(flow: DroppedFlow, evidence: Evidence) -> bool:
     """Return whether a flow goes to an open port of a pod, or to a Service with endpoints."""
     address, port, protocol = flow["dialed"], flow["dialed_port"], flow["protocol"]
     if pod := evidence.pods_by_address.get(address):
-        bound = [(each["protocol"], each["port"]) for each in listeners_at(address, evidence)]
-        is_open = (protocol, port) in bound and not is_closed(address, port, protocol, evidence)
-        return is_open and "deletionTimestamp" not in pod["metadata"]
+        is_open = address in evidence.owners and not is_closed(address, port, protocol, evidence)
+        return is_open and not is_deleting(pod)
     for service in services_at(address, evidence):
         for service_port in ports_of(service):
             is_dialed = (protocol_of(service_port), service_port["port"]) == (protocol, port)

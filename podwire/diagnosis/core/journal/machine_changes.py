@@ -9,6 +9,7 @@ removed or replaced.  Such an effect is a *removal*.
 from __future__ import annotations
 
 import math
+from itertools import pairwise
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.node_changes import KernelEffect, NodeChange
-    from podwire.emulator.host.control.node_state import Mismatch
+    from podwire.emulator.host.control.node_state import Mismatch, Route
 
 # The same change on another machine belongs to one mistake if it was made at most this long apart.
 SAME_MISTAKE_S: Final = 120.0
@@ -145,6 +146,20 @@ def has_removals(made: Made, evidence: Evidence) -> bool:
     """Return whether the change of an effect has removed anything that a user had built."""
     siblings = made_in((made.node, made.netns), evidence)
     return any(each.is_removal and each.change is made.change for each in siblings)
+
+
+def parse_route(prefix: str, text: str) -> Route:
+    """Return the route that ``ip route`` prints as ``text``; of several next hops, the first."""
+    words = text.split(" ")
+    following = dict(reversed([*pairwise(words)]))
+    return {
+        "dst": prefix,
+        "via": following.get("via", ""),
+        "device": following.get("dev", ""),
+        "type": words[0] if words[0].isalpha() and words[0] != "default" else "unicast",
+        "protocol": following.get("proto", ""),
+        "table": following.get("table", "main"),
+    }
 
 
 def shown_command(change: NodeChange) -> str:

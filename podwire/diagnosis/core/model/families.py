@@ -42,6 +42,11 @@ def host_prefix(address: str) -> str:
     return f"{address}/{128 if ':' in address else 32}"
 
 
+def prefix_length(prefix: str) -> int:
+    """Return the length of a prefix in CIDR notation."""
+    return int(prefix.partition("/")[2])
+
+
 def objects_in(
     objects: Mapping[str, Sequence[Object]], version: int
 ) -> Mapping[str, Sequence[Object]]:

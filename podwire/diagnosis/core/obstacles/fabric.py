@@ -22,7 +22,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.diagnosis.core.model.finding import Depth, causing
 from podwire.diagnosis.core.model.obstacle import Breaks, listed, sides
-from podwire.emulator.net.addr import Prefix, format_ip, parse_address
+from podwire.diagnosis.core.views.places import route_to
+from podwire.emulator.net.addr import format_ip, parse_address
 from podwire.emulator.net.topology import MANAGEMENT
 
 if TYPE_CHECKING:
@@ -296,12 +297,7 @@ class Fabric:
 
     def lookup(self, name: str, ip: int) -> Route | None:
         """Return the route of a machine's main table that is used for an address, or None."""
-        matching = []
-        for route in self._routes(name):
-            if route["table"] == "main" and ip in Prefix.parse_any(route["dst"]):
-                matching.append(route)
-        # Of several with one prefix, the first has the lowest metric.
-        return max(matching, key=lambda route: Prefix.parse_any(route["dst"]).length, default=None)
+        return route_to(format_ip(ip), self._routes(name))
 
     def _protocols_routing_into(self, obstacle: Obstacle) -> set[str]:
         """Return the protocols of the routes whose next hop is behind a failed link or machine."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from functools import partial
 from itertools import groupby
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.output.repetitions import machines_text
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from podwire.diagnosis.core.output.stages import Stage
 
@@ -26,11 +27,11 @@ def fitted(stages: list[Stage], lines: int) -> list[Stage]:
 
     A stage at which the attempt fails always stays, so the result can still be too long.
     """
-    steps = (
+    steps: tuple[Callable[[list[Stage]], list[Stage]], ...] = (
         _without_reply_routers,
         _without_working_hops,
-        _with_merged_relays,
-        _with_merged_routers,
+        partial(_merged, kind="relay"),
+        partial(_merged, kind="router"),
         _without_replies_of_proxies,
     )
     for shorten in steps:
@@ -71,14 +72,6 @@ def _without(kinds: Sequence[str], stages: list[Stage], end: int) -> list[Stage]
     """Omit the stages of some kinds before the index ``end``, unless they fail."""
     kept = [stage for stage in stages[:end] if stage["kind"] not in kinds or stage["dropped"]]
     return kept + stages[end:]
-
-
-def _with_merged_relays(stages: list[Stage]) -> list[Stage]:
-    return _merged(stages, "relay")
-
-
-def _with_merged_routers(stages: list[Stage]) -> list[Stage]:
-    return _merged(stages, "router")
 
 
 def _merged(stages: list[Stage], kind: str) -> list[Stage]:

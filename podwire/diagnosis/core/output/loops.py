@@ -38,7 +38,7 @@ def _identity(stage: Stage) -> Hashable:
 
 def _loop_stage(first_turn: Sequence[Stage], later: Sequence[Stage], turns: int) -> Stage:
     """Return the stage that has the steps of all later turns."""
-    circle = _without_repeats([stage["node"] for stage in first_turn])
+    circle = [name for name, _ in groupby(stage["node"] for stage in first_turn)]
     if circle[0] != circle[-1] or len(circle) == 1:
         circle.append(circle[0])
     summary = f"goes round {' → '.join(circle)} {turns} times"
@@ -52,7 +52,7 @@ def _loop_stage(first_turn: Sequence[Stage], later: Sequence[Stage], turns: int)
         **later[-1],
         "kind": "loop",
         "summary": summary,
-        "machines": _without_repeats(machines),
+        "machines": [name for name, _ in groupby(machines)],
         "rule": None,
         "route": None,
         "in_device": "",
@@ -61,7 +61,3 @@ def _loop_stage(first_turn: Sequence[Stage], later: Sequence[Stage], turns: int)
         "delay_s": 0.0,
         "steps": steps,
     }
-
-
-def _without_repeats(names: Sequence[str]) -> list[str]:
-    return [name for name, _ in groupby(names)]

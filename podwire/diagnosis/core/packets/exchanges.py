@@ -157,16 +157,14 @@ def interrupted(probe: PlannedProbe, steps: Sequence[Step]) -> Probed | None:
         ends.add(place_of(delivery))
     for index, step in enumerate(steps):
         if step["reason"] == "no_socket" and place_of(step) not in ends:
-            text = f"{step['node']} reset the connection"
-            outcome: ProbeOutcome = {
-                "ok": False,
-                "text": text,
-                "answered": True,
-                "round_trip_s": None,
-                "failure": "",
-            }
+            outcome = failed_outcome(f"{step['node']} reset the connection", answered=True)
             return probed("full-size", probe, outcome, steps[: index + 1])
     return None
+
+
+def failed_outcome(text: str, *, answered: bool) -> ProbeOutcome:
+    """Return the outcome of a probe whose failure only its steps show."""
+    return {"ok": False, "text": text, "answered": answered, "round_trip_s": None, "failure": ""}
 
 
 def result_of(outcome: ProbeOutcome) -> Result:
@@ -218,12 +216,8 @@ def _undelivered(steps: Sequence[Step]) -> list[Step]:
     delivered = {_segment(step) for step in steps if _is_delivery(step)}
     for step in steps:
         if _is_loss(step) and step["direction"] != "error" and _segment(step) not in delivered:
-            return _steps_of(_segment(step), steps)
+            return [e for e in steps if _segment(e) == _segment(step) or e["direction"] == "error"]
     return []
-
-
-def _steps_of(segment: tuple[str, int], steps: Sequence[Step]) -> list[Step]:
-    return [step for step in steps if _segment(step) == segment or step["direction"] == "error"]
 
 
 def _segment(step: Step) -> tuple[str, int]:

@@ -62,7 +62,7 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.net.steps import MatchedRule
 
-_DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
+DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 # By IP version, an address outside the cluster that no rule is written for.
 _STRANGERS: Final = {4: "198.51.100.77", 6: "2001:db8:77::77"}
 
@@ -122,7 +122,7 @@ def dropping_direction(detail: str, evidence: Evidence) -> Direction | None:
     """Return the direction of the policies that a dropping rule enforces; None for other rules."""
     # For each direction, a regular expression for the network's rules that enforce policies.
     patterns = networks.find(evidence.network).policy_drops if evidence.network else {}
-    for direction in _DIRECTIONS:
+    for direction in DIRECTIONS:
         if direction in patterns and re.search(patterns[direction], detail):
             return direction
     return None

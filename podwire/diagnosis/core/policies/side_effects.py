@@ -26,7 +26,7 @@ from podwire.diagnosis.core.policies.changes import (
     is_new_policy,
     is_policy,
 )
-from podwire.diagnosis.core.policies.drops import dropping_direction, why_denied
+from podwire.diagnosis.core.policies.drops import DIRECTIONS, dropping_direction, why_denied
 from podwire.diagnosis.core.policies.evaluation import end_at, is_allowed, traffic_of
 from podwire.diagnosis.core.services.sockets import is_closed
 from podwire.diagnosis.core.views.objects import label, listed, show, subject
@@ -47,7 +47,6 @@ if TYPE_CHECKING:
 RECENT_S: Final = 600.0
 # The dropped flows, and the peers without pods, for which the journal is searched.
 MAX_EXAMINED: Final = 32
-_DIRECTIONS: Final[tuple[Direction, ...]] = ("ingress", "egress")
 _ANY_PORT: Final = "tcp", None, None
 
 
@@ -145,7 +144,7 @@ def _unmatched_peers(evidence: Evidence) -> Iterator[_Peer]:
         policy = Policy(obj)
         if not any(_running_pods(policy, evidence)):
             continue
-        for direction in _DIRECTIONS:
+        for direction in DIRECTIONS:
             for rule in policy.rules(direction) if direction in policy.directions else ():
                 peers = [_Peer(obj, direction, rule, p) for p in rule.peers if isinstance(p, Pods)]
                 for peer in peers:

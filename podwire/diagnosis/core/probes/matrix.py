@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 from podwire.agents.controllers.shared.core.backends import is_headless
 from podwire.diagnosis.core.views.objects import container_ports, endpoints_of, ports_of
 from podwire.emulator.base.commands import suggest
+from podwire.emulator.base.text.tables import aligned
 from podwire.emulator.kube.apimachinery.objects import name_of
 
 if TYPE_CHECKING:
@@ -25,7 +26,7 @@ _MARKS: Final = {
     "not-sent": "?",
 }
 _CORNER: Final = "FROM \\ TO"
-_COLUMN_GAP: Final = "  "
+_COLUMN_GAP: Final = 2
 # A table that would be wider has numbers as its headings, and lists the targets below.
 _MAX_WIDTH: Final = 120
 # A Service picks an endpoint at random, so it takes several probes to reach each one.
@@ -92,26 +93,23 @@ def _distinct_results(matrix: Matrix) -> set[str]:
 
 def _table(matrix: Matrix) -> list[str]:
     """Return the lines of the table, a blank line, and the targets if the headings are numbers."""
-    source_width = max(map(len, (_CORNER, *matrix.sources))) + len(_COLUMN_GAP)
-    targets_width = sum(len(target + _COLUMN_GAP) for target in matrix.targets)
-    if source_width + targets_width <= _MAX_WIDTH:
-        return [*_rows(matrix, matrix.targets, source_width), ""]
+    lines = _rows(matrix, matrix.targets)
+    if len(lines[0]) + _COLUMN_GAP <= _MAX_WIDTH:
+        return [*lines, ""]
     numbers, key = [], []
     for number, target in enumerate(matrix.targets, start=1):
         numbers.append(str(number))
         key.append(f"{number:>3}  {target}")
-    return [*_rows(matrix, numbers, source_width), "", *key]
+    return [*_rows(matrix, numbers), "", *key]
 
 
-def _rows(matrix: Matrix, headings: Sequence[str], source_width: int) -> Iterator[str]:
-    """Yield the line of headings, and one line for each source."""
-    yield _CORNER.ljust(source_width) + _COLUMN_GAP.join(headings)
+def _rows(matrix: Matrix, headings: Sequence[str]) -> list[str]:
+    """Return the line of headings, and one line for each source."""
+    rows = [[_CORNER, *headings]]
     for source in matrix.sources:
-        cells = []
-        for target, heading in zip(matrix.targets, headings, strict=True):
-            mark = _MARKS.get(matrix.results[source][target], _MARKS["not-sent"])
-            cells.append(mark.ljust(len(heading)))
-        yield (source.ljust(source_width) + _COLUMN_GAP.join(cells)).rstrip()
+        results = (matrix.results[source][target] for target in matrix.targets)
+        rows.append([source, *(_MARKS.get(result, _MARKS["not-sent"]) for result in results)])
+    return aligned(rows, gap=_COLUMN_GAP)
 
 
 def _legend(matrix: Matrix) -> str:

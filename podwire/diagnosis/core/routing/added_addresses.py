@@ -9,7 +9,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.obstacle import listed
-from podwire.emulator.net.addr import Prefix, ip_version, is_link_local, parse_address
+from podwire.diagnosis.core.views.places import route_to
+from podwire.emulator.net.addr import Prefix, format_ip, ip_version, is_link_local, parse_address
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -111,14 +112,9 @@ def _reaches(evidence: Evidence, name: str, owner: str, ip: int, passed: set[str
 
 def _best(routes: Sequence[Route], ip: int) -> list[Route]:
     """Return the longest matches of each table, since a rule may select any of them."""
-    prefixes = ((route, Prefix.parse_any(route["dst"])) for route in routes)
-    matches = [(route, prefix.length) for route, prefix in prefixes if ip in prefix]
-    return [
-        route
-        for route, length in matches
-        if route["type"] == "unicast"
-        and all(other["table"] != route["table"] or rival <= length for other, rival in matches)
-    ]
+    used = (route_to(format_ip(ip), routes, table) for table in {e["table"] for e in routes})
+    chosen = {(each["table"], each["dst"]) for each in used if each}
+    return [e for e in routes if e["type"] == "unicast" and (e["table"], e["dst"]) in chosen]
 
 
 def _next_hops(evidence: Evidence, name: str, route: Route, ip: int) -> Iterator[str]:

@@ -16,8 +16,8 @@ from typing import TYPE_CHECKING, Final
 from podwire.diagnosis.core.journal.machine_changes import origin_of
 from podwire.diagnosis.core.model.finding import Removal
 from podwire.diagnosis.core.model.obstacle import reported
-from podwire.diagnosis.core.services.addresses import is_within
-from podwire.diagnosis.core.views.places import place_at, places
+from podwire.diagnosis.core.views.places import place_at, places, route_to
+from podwire.emulator.kube.apimachinery.objects import dig
 from podwire.emulator.net.addr import format_ip
 
 if TYPE_CHECKING:
@@ -76,8 +76,7 @@ def discarded_subnets(place: NetworkNamespace, route: Mismatch, evidence: Eviden
     discarded = {e["dst"] for e in main if e["protocol"] == "bird" and e["type"] != "unicast"}
     subnets = []
     for ip, peer in evidence.topology.by_address.items() if discarded else ():
-        covering = (each["dst"] for each in main if is_within(format_ip(ip), each["dst"]))
-        used = max(covering, key=lambda dst: int(dst.partition("/")[2]), default="")
+        used = dig(route_to(format_ip(ip), main), "dst")
         if used == route["subject"] and peer.name != place.node and peer.name in evidence.nodes:
             subnets += [each for each in evidence.nodes[peer.name]["subnets"] if each in discarded]
     return subnets
@@ -94,11 +93,8 @@ def announced_from(
         return None
     for other in (each for each in places(evidence) if each.is_machine):
         for each in other.state["deviations"]:
-            if (each["kind"], each["subject"], each["table"]) == (
-                "foreign-route",
-                prefix,
-                "main",
-            ):
+            is_added = each["kind"] == "foreign-route" and each["table"] == "main"
+            if is_added and each["subject"] == prefix:
                 return other, each
     return None
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine, remedy_in
@@ -51,20 +52,11 @@ class _Nic:
     def obstacle(self, kind: FindingKind, problem: str, remedy: str) -> Obstacle:
         """Return the obstacle for a failure of this interface."""
         nodes = frozenset([self.node])
+        about_link = partial(about_machine, kind, Depth.LINK, self.node, problem, remedy)
         if self.is_only_link:
-            consequence = f"{self.node} reaches no other machine"
-            finding = about_machine(kind, Depth.LINK, self.node, problem, remedy, so=consequence)
+            finding = about_link(so=f"{self.node} reaches no other machine")
             return Obstacle(finding, Breaks.EVERYTHING, nodes)
-
-        finding = about_machine(
-            kind,
-            Depth.LINK,
-            self.node,
-            problem=problem,
-            so="no packet passes that link",
-            remedy=remedy,
-            peer=sole(self.far_ends),
-        )
+        finding = about_link(so="no packet passes that link", peer=sole(self.far_ends))
         breaks = Breaks.EVERYTHING if self.far_ends else Breaks.NOTHING
         return Obstacle(finding, breaks, nodes, self.far_ends, segment=self.configured.segment)
 

@@ -18,7 +18,7 @@ from functools import partial
 from itertools import product
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, about_machine, causing
 from podwire.diagnosis.core.model.groups import by_key, partition
 from podwire.diagnosis.core.model.obstacle import (
     MAX_NAMES,
@@ -200,26 +200,17 @@ class _LinkGroup:
 
         problem = self._problem_between(near, far)
         consequence = ""
-        if self._is_bypassed:
-            if is_one_way:
-                problem += f" only in the direction {direction}"
-            consequence = f"their pods' packets go {detours.through(self._evidence, links)}"
+        if is_one_way and self._is_bypassed:
+            problem += f" only in the direction {direction}"
         elif is_one_way:
             problem += " in one direction"
             consequence = f"no packet passes {direction}"
         elif self._is_cut:
             consequence = "no packet passes between them"
 
-        finding = about_machine(
-            self._kind,
-            Depth.LINK,
-            min(near),
-            problem=problem,
-            so=consequence,
-            remedy=_how_to_heal(self._evidence, near, far),
-            peer=sole(far),
-        )
-        return self._with_examples(finding, links)
+        remedy = _how_to_heal(self._evidence, near, far)
+        finding = about_machine(self._kind, Depth.LINK, min(near), problem, remedy, sole(far))
+        return self._with_consequence(finding, consequence, links, whose="their")
 
     def _problem_between(self, near: frozenset[str], far: frozenset[str]) -> str:
         is_isolated = len(far) > 1 and self._running <= near | far
@@ -232,29 +223,25 @@ class _LinkGroup:
     def _summary_finding(self, links: Sequence[Link], *, has_one_way: bool) -> Finding:
         """Return one finding for links that no few pairs of sides cover."""
         consequence = ""
-        if self._is_bypassed:
-            consequence = f"the pods' packets go {detours.through(self._evidence, links)}"
-        elif has_one_way:
+        if has_one_way:
             consequence = "no packet passes in the directions that are cut"
         elif self._is_cut:
             consequence = "no packet passes between their ends"
 
         first_end, _ = links[0]
-        finding = about_machine(
-            self._kind,
-            Depth.LINK,
-            first_end,
-            problem=f"{summary(links, self._one_way)} {self._plural_effect}",
-            so=consequence,
-            remedy=Remedy(
-                "Restore the links; this command ends all injected faults", suggest("heal")
-            ),
-        )
-        return self._with_examples(finding, links)
+        problem = f"{summary(links, self._one_way)} {self._plural_effect}"
+        remedy = Remedy("Restore the links; this command ends all injected faults", suggest("heal"))
+        finding = about_machine(self._kind, Depth.LINK, first_end, problem, remedy)
+        return self._with_consequence(finding, consequence, links, whose="the")
 
-    def _with_examples(self, finding: Finding, links: Sequence[Link]) -> Finding:
+    def _with_consequence(
+        self, finding: Finding, direct: str, links: Sequence[Link], *, whose: str
+    ) -> Finding:
+        """Add the detours around the links, or else the consequence for ``direct`` traffic."""
         if not self._is_bypassed:
-            return finding
+            return causing(finding, direct)
+        path = detours.through(self._evidence, links)
+        finding = causing(finding, f"{whose} pods' packets go {path}")
         return replace(finding, effects=tuple(detours.examples(self._evidence, links)))
 
 

@@ -8,11 +8,12 @@ taken back in a copy of the evidence, and ``added_addresses`` follows the routes
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import combinations, pairwise
+from itertools import combinations
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.machine_changes import (
     made_in,
+    parse_route,
     shown_command,
     undo_line,
 )
@@ -199,26 +200,12 @@ def _former_routes(routes: Sequence[Route], effect: KernelEffect) -> list[Route]
     """Return a namespace's routes as they were before an effect."""
     former = [*routes]
     if effect["after"]:
-        added = _route(effect["subject"], effect["after"])
+        added = parse_route(effect["subject"], effect["after"])
         fields = "dst", "via", "table"
         former = [each for each in former if any(each.get(x) != added.get(x) for x in fields)]
     if effect["before"]:
-        former.append(_route(effect["subject"], effect["before"]))
+        former.append(parse_route(effect["subject"], effect["before"]))
     return former
-
-
-def _route(prefix: str, text: str) -> Route:
-    """Return the route that ``ip route`` prints as ``text``."""
-    words = text.split(" ")
-    following = dict(pairwise(words))
-    return {
-        "dst": prefix,
-        "via": following.get("via", ""),
-        "device": following.get("dev", ""),
-        "type": words[0] if words[0].isalpha() and words[0] != "default" else "unicast",
-        "protocol": following.get("proto", ""),
-        "table": following.get("table", "main"),
-    }
 
 
 def _describe(made: Made, evidence: Evidence) -> Finding:

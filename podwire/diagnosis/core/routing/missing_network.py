@@ -72,7 +72,7 @@ def stalled_manifests(evidence: Evidence) -> Iterator[Obstacle]:
 
 
 def _stalled_manifests(evidence: Evidence) -> Iterator[Obstacle]:
-    running = running_of(evidence.network, _states(evidence))
+    running = running_of(evidence.network, all_system_pods(evidence))
     for daemon_set in evidence.all("DaemonSet"):
         for reason in running.reasons(daemon_set):
             if pods := _stalled_pods(evidence, daemon_set):
@@ -91,7 +91,7 @@ def _stalled_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str
             return False
         if evidence.network in networks:
             is_owned = (controller_of(pod) or {}).get("uid") == dig(daemon_set, "metadata", "uid")
-            return is_owned and any(each["manifest"] for each in _states(evidence))
+            return is_owned and any(each["manifest"] for each in all_system_pods(evidence))
         images = (str(each.get("image")) for each in items(pod, "spec", "containers"))
         return networks_of(images) == networks
 
@@ -99,18 +99,19 @@ def _stalled_pods(evidence: Evidence, daemon_set: Object) -> frozenset[tuple[str
 
 
 def _cannot_start(pod: Object) -> bool:
-    """A pod that ran before its node got another network keeps the phase Running."""
+    """Return whether a pod waits to start; one that ran under another network stays Running."""
     reasons = (dig(each, "state", "waiting", "reason") for each in container_statuses(pod))
     return dig(pod, "status", "phase") == "Pending" or "CreateContainerConfigError" in reasons
 
 
-def _states(evidence: Evidence) -> list[SystemPodState]:
+def all_system_pods(evidence: Evidence) -> list[SystemPodState]:
+    """Return what each node reports about the pods that run its daemons."""
     return [each for node in evidence.nodes.values() for each in node["system_pods"]]
 
 
 def pods_without_network(evidence: Evidence) -> frozenset[tuple[str, str]]:
     """Return the unfinished pods that need the pod network, if no node has started it."""
-    is_awaited = [each["is_awaited"] for each in _states(evidence) if each["manifest"]]
+    is_awaited = [each["is_awaited"] for each in all_system_pods(evidence) if each["manifest"]]
     if not (is_awaited and all(is_awaited)):
         return frozenset()
     return frozenset(

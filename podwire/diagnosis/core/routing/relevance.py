@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.diagnosis.core.model.finding import Finding
     from podwire.diagnosis.core.views.places import NetworkNamespace
-    from podwire.emulator.host.control.node_state import Device, DroppedFlow, Mismatch
+    from podwire.emulator.host.control.node_state import Device, DroppedFlow, Mismatch, NodeState
 
 # The flows that are tried for one demand, because a policy may deny some, and those of one walk.
 MAX_TRIED: Final = 4
@@ -170,7 +170,7 @@ def _of_route(
     place: NetworkNamespace, subject: str, flows: Sequence[Flow], evidence: Evidence
 ) -> _Demands | None:
     """Demand that the namespace reaches a prefix, and that a machine forwards packets to it."""
-    if not flows or not _are_sessions_up(place.node, evidence):
+    if not flows or not has_all_sessions(evidence.nodes[place.node]):
         return None
     prefix = Prefix.parse_any(subject)
     # What a more specific route of the cluster carries says nothing about this one.
@@ -196,8 +196,9 @@ def _of_route(
     return [_some(own), _some(forwarded)]
 
 
-def _are_sessions_up(node: str, evidence: Evidence) -> bool:
-    return all(session["up"] for session in evidence.nodes[node]["sessions"])
+def has_all_sessions(state: NodeState) -> bool:
+    """Return whether all sessions of a machine's daemons are up."""
+    return all(session["up"] for session in state["sessions"])
 
 
 # Firewalls

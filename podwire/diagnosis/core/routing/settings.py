@@ -20,15 +20,16 @@ from podwire.diagnosis.core.model.finding import (
     remedy_in,
 )
 from podwire.diagnosis.core.model.obstacle import MAX_REPAIRED, Breaks, Obstacle, listed
-from podwire.diagnosis.core.reasons import with_commands
+from podwire.diagnosis.core.reasons import finding_of, with_commands
 from podwire.diagnosis.core.routing.added_addresses import (
     nodes_without_route,
     what_takes,
 )
 from podwire.diagnosis.core.routing.interfaces import renumbering
 from podwire.diagnosis.core.routing.lost_paths import LostPaths
-from podwire.diagnosis.core.routing.missing_network import stalled_manifests
+from podwire.diagnosis.core.routing.missing_network import all_system_pods, stalled_manifests
 from podwire.diagnosis.core.routing.operator import operator_notes
+from podwire.diagnosis.core.routing.relevance import has_all_sessions
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.host.control.reasons import Reason
 from podwire.emulator.kube.apimachinery.objects import dig
@@ -57,7 +58,7 @@ def misconfigurations(evidence: Evidence) -> Iterator[Obstacle]:
                 continue
             if not setting["needs_failed_session"]:
                 breaks = Breaks.ROUTES | Breaks.PODS
-            elif all(session["up"] for session in node["sessions"]):
+            elif has_all_sessions(node):
                 continue
             else:
                 breaks = Breaks.ROUTES
@@ -100,9 +101,8 @@ def _missing_calico_node(
     setting: Misconfigured, name: str, evidence: Evidence
 ) -> Iterator[Obstacle]:
     """Yield the obstacle, which also explains why the node's calico-node pod is not ready."""
-    if "Node" in evidence.objects and not evidence.get(
-        "Node", evidence.node_names.get(name) or name
-    ):
+    node_name = evidence.node_names.get(name) or name
+    if "Node" in evidence.objects and not evidence.get("Node", node_name):
         return  # It was deleted with the Kubernetes Node, whose finding has the remedy for both.
     system_pods = evidence.nodes[name]["system_pods"]
     pods = frozenset(
@@ -164,7 +164,7 @@ def _with_former_port(obstacle: Obstacle, ports: Collection[str], evidence: Evid
     The former port is known to be open.  A firewall may drop the new one, and the nodes that adopt
     it would then lose the peers that they still have.
     """
-    pods = (pod for node in evidence.nodes.values() for pod in node["system_pods"])
+    pods = all_system_pods(evidence)
     config_maps = {Subject("ConfigMap", pod["config_map"], pod["namespace"]) for pod in pods}
 
     def has_set_port(undo: Undo) -> bool:
@@ -236,9 +236,7 @@ def _up_to_date(pod: SystemPodState, evidence: Evidence) -> SystemPodState:
 
 def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     """Yield a note for each manifest of a network, or setting of a daemon, without effect."""
-    system_pods: list[SystemPodState] = []
-    for node in evidence.nodes.values():
-        system_pods += (_up_to_date(each, evidence) for each in node["system_pods"])
+    system_pods = [_up_to_date(each, evidence) for each in all_system_pods(evidence)]
     reasons = [*without_effect(evidence.network, evidence.all("DaemonSet"), system_pods)]
     stalled = {tuple(each.finding.subject) for each in stalled_manifests(evidence)}
     reasons = [each for each in reasons if each.subject not in stalled]
@@ -248,12 +246,5 @@ def check_unapplied(evidence: Evidence) -> Iterator[Finding]:
     for setting in dict.fromkeys(of_dns):
         reasons.append(ignored_setting("CoreDNS", setting, ("Deployment", "coredns", NAMESPACE)))
     for reason in reasons:
-        subject = reason.subject or ("Network", evidence.network)
-        yield Finding(
-            FindingKind.of(reason.kind),
-            Depth.CONFIGURATION,
-            cause=reason.cause,
-            remedy=with_commands(reason.remedy, reason.commands),
-            subject=Subject(*subject),
-            is_note=True,
-        )
+        subject = reason.subject or ("Network", evidence.network, "")
+        yield replace(finding_of(node="", reason=reason._replace(subject=subject)), is_note=True)

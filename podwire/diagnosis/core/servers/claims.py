@@ -33,6 +33,7 @@ from podwire.diagnosis.core.views.objects import (
     subject,
 )
 from podwire.diagnosis.core.views.pod_sources import workload_of
+from podwire.diagnosis.core.views.selectors import pod_template
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.kube.apimachinery.hostports import host_ports
@@ -153,8 +154,7 @@ def _undo_of(claim: _Claim, socket: Socket, evidence: Evidence) -> Undo | None:
 def _has_claim(obj: Object, field: str, socket: Socket) -> bool:
     """Return whether the settings of a Service, a pod or a workload claim a socket by a field."""
     if field == "hostPort":
-        spec = dig(obj, "spec", "template", "spec") or obj["spec"]
-        return any(entry.port == socket.port for entry in host_ports(spec))
+        return any(entry.port == socket.port for entry in host_ports(pod_template(obj)["spec"]))
     if field == "nodePort":
         return any(port.get("nodePort") == socket.port for port in ports_of(obj))
     has_port = any(port["port"] == socket.port for port in ports_of(obj))

@@ -16,8 +16,8 @@ from podwire.diagnosis.core.services.gateways import gateway_snapshot
 from podwire.diagnosis.core.services.ingresses import served_routes
 from podwire.diagnosis.core.services.manual_endpoints import is_manual
 from podwire.diagnosis.core.services.pods import is_ready
+from podwire.diagnosis.core.services.sockets import target_port
 from podwire.diagnosis.core.views.objects import (
-    container_ports,
     is_endpoint_ready,
     label,
     port_key,
@@ -33,7 +33,7 @@ from podwire.emulator.kube.gateway.filters import Redirect, apply_filters
 from podwire.emulator.kube.gateway.matching import Match, Request
 from podwire.emulator.kube.gateway.tracing import describe_match, select
 from podwire.emulator.userland.ingress.core.prediction import predict
-from podwire.emulator.userland.ingress.core.rules import external_port, options_of
+from podwire.emulator.userland.ingress.core.rules import external_name_of, external_port, options_of
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.model.attempt import Destination
@@ -130,7 +130,7 @@ def at_ingress(url: Destination, evidence: Evidence) -> Handling:
         return Handling(rule, (Upstream((name,), (), sent),))
     port = route.port
     service = evidence.get(*name)
-    if service and service["spec"].get("type") == "ExternalName":
+    if service and external_name_of(service):
         port = external_port(service, port)
     timeout = options_of(route.ingress).get("proxy-read-timeout", "")
     return Handling(rule, (_upstream(name, port, sent, evidence),), timeouts=timeout)
@@ -192,15 +192,9 @@ def _upstream(
 def _servers(service: Object, port: Object, evidence: Evidence) -> list[Server]:
     """Return the endpoints that the selector and the users' own slices give a Service's port."""
     servers = []
-    target = port.get("targetPort") or port["port"]
-    for pod in selected_pods(service, evidence):
-        numbers = [
-            each["containerPort"] for each in container_ports(pod) if each.get("name") == target
-        ]
-        if isinstance(target, int):
-            numbers = [target]
-        if numbers and is_ready(pod):
-            servers.append((pod["status"]["podIP"], numbers[0]))
+    for pod in filter(is_ready, selected_pods(service, evidence)):
+        if isinstance(number := target_port(pod, port), int):
+            servers.append((pod["status"]["podIP"], number))
     for endpoint_slice in filter(is_manual, slices_of(service, evidence)):
         for slice_port in items(endpoint_slice, "ports"):
             if port_key(slice_port) != port_key(port) or not slice_port.get("port"):

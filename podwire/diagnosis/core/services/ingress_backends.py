@@ -171,12 +171,11 @@ def why_backend_fails(route: Route, evidence: Evidence) -> Finding | None:
 
 def _unresolved_alias(route: Route, evidence: Evidence) -> Finding | None:
     """Explain an ExternalName backend; if the controller had its address, it would be probed."""
-    name = dig(route.backend, "service", "name") or ""
-    service = evidence.get("Service", name, namespace_of(route.ingress))
+    service = _resolve(route, evidence).service
     if not service or not external_name_of(service) or not external_port(service, route.port):
         return None
     cause = (
-        f"Ingress {label(route.ingress)} sends to Service {name}, an alias of "
+        f"Ingress {label(route.ingress)} sends to Service {name_of(service)}, an alias of "
         f"{external_name_of(service)}, for which the controller has found no address"
     )
     remedy = Remedy("Correct its externalName; see", show(service, "service"))

@@ -21,14 +21,12 @@ from podwire.diagnosis.core.services.ingress_backends import (
     why_backend_fails,
 )
 from podwire.diagnosis.core.services.traffic import unassigned
-from podwire.diagnosis.core.views.objects import external_addresses, label, listed, subject
-from podwire.diagnosis.core.views.selectors import pod_labels
+from podwire.diagnosis.core.views.objects import external_addresses, label, listed, selects, subject
 from podwire.emulator.base.commands import advise
 from podwire.emulator.base.go.flags import flag_value
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.base.text.typos import similar
-from podwire.emulator.kube.apimachinery.labels import service_selects
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import dig, items, name_of
 from podwire.emulator.userland.ingress.core.prediction import predict
 from podwire.emulator.userland.ingress.core.routes import (
     arguments_of,
@@ -47,7 +45,7 @@ from podwire.emulator.userland.ingress.core.rules import (
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from podwire.diagnosis.core.model.evidence import Entries, Evidence, Object
+    from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.emulator.kube.changes.undo import Undo
     from podwire.emulator.userland.ingress.core.routes import Route
 
@@ -121,10 +119,9 @@ def _about_class(ingress: Object, evidence: Evidence) -> Finding:
 
 def _may_be_served(ingress: Object, evidence: Evidence) -> bool:
     """Return whether an Ingress has the class of a controller, or a controller takes it anyway."""
+    classes, commands = evidence.all("IngressClass"), evidence.derived(_controller_commands)
     # ingress-nginx leaves its address in an Ingress that it no longer serves.
     if evidence.derived(_controller_addresses).intersection(external_addresses(ingress)):
-        classes = evidence.all("IngressClass")
-        commands = evidence.derived(_controller_commands)
         return any(_is_served_by(command, ingress, classes) for command in commands)
     if _has_address(ingress) and "ingressClassName" not in ingress["spec"]:
         return True
@@ -132,9 +129,8 @@ def _may_be_served(ingress: Object, evidence: Evidence) -> bool:
         flag = f"--ingress-class={wanted}"
     else:
         flag = "--watch-ingress-without-class"
-    if evidence.find(_index_controller_flags, flag):
+    if any(flag == word.removesuffix("=true") for command in commands for word in command):
         return True
-    classes = evidence.all("IngressClass")
     controllers = _class_controllers(evidence)
     return any(is_ours(ingress, classes, controller, class_name="") for controller in controllers)
 
@@ -171,13 +167,6 @@ def _class_controllers(evidence: Evidence) -> set[str]:
     """Return the controllers that the IngressClasses name."""
     classes = evidence.all("IngressClass")
     return {dig(ingress_class, "spec", "controller") for ingress_class in classes}
-
-
-def _index_controller_flags(evidence: Evidence) -> Entries:
-    """Index the pods of ingress-nginx by their arguments, with ``--flag=true`` as ``--flag``."""
-    for pod in filter(is_controller, evidence.all("Pod")):
-        for argument in arguments_of(pod):
-            yield argument.removesuffix("=true"), pod
 
 
 def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
@@ -235,10 +224,7 @@ def controller_services(evidence: Evidence) -> list[Object]:
     for workload in (*evidence.all("Deployment"), *evidence.all("DaemonSet")):
         if not is_controller(workload["spec"]["template"]):
             continue
-        for service in evidence.all("Service"):
-            is_selected = service_selects(service["spec"].get("selector"), pod_labels(workload))
-            if is_selected and namespace_of(service) == namespace_of(workload):
-                services.append(service)
+        services += [service for service in evidence.all("Service") if selects(service, workload)]
     return services
 
 

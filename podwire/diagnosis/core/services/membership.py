@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, NamedTuple
 
+from podwire.agents.networkpolicy.core.model import Policy
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Subject
@@ -32,6 +33,7 @@ from podwire.diagnosis.core.views.objects import (
     patch,
     selected_pods,
     selected_workloads,
+    selects,
     subject,
 )
 from podwire.diagnosis.core.views.pod_sources import revision_of, workload_of
@@ -39,7 +41,6 @@ from podwire.diagnosis.core.views.selectors import pod_labels
 from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.apimachinery.labels import (
     format_labels,
-    from_label_selector,
     service_selects,
 )
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
@@ -235,16 +236,14 @@ def _is_label_needed(key: str, pod: Object, service: Object, evidence: Evidence)
     remaining = {name: value for name, value in labels.items() if name != key}
     for other in evidence.all("Service"):
         selector = other["spec"].get("selector") or {}
-        is_neighbor = other is not service and namespace_of(other) == namespace_of(pod)
-        if is_neighbor and key in selector and service_selects(selector, labels):
+        if other is not service and key in selector and selects(other, pod):
             return True
     for kind, policies in evidence.objects.items():
         # The selectors of other kinds of policies are not evaluated here.
         if "NetworkPolicy." in kind and any(key in str(each.get("spec")) for each in policies):
             return True
-    for policy in evidence.all("NetworkPolicy"):
-        parsed = from_label_selector(policy["spec"].get("podSelector") or {})
-        is_neighbor = namespace_of(policy) == namespace_of(pod)
-        if is_neighbor and parsed and parsed.matches(labels) != parsed.matches(remaining):
+    namespace = namespace_of(pod)
+    for policy in map(Policy, evidence.all("NetworkPolicy")):
+        if policy.selects(namespace, labels) != policy.selects(namespace, remaining):
             return True
     return False

@@ -22,12 +22,13 @@ from podwire.diagnosis.core.views.objects import (
     machine_of,
     selected_pods,
     selected_workloads,
+    selects,
+    subject,
 )
 from podwire.diagnosis.core.views.pod_sources import is_source_of
-from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels
-from podwire.emulator.kube.apimachinery.labels import service_selects
+from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels, pod_template
 from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
-from podwire.emulator.kube.changes.records import ObjectKey, key_of, object_of
+from podwire.emulator.kube.changes.records import key_of, object_of
 from podwire.emulator.kube.changes.undo import described, differences_of, joined
 from podwire.emulator.kube.client.meta import created_at, is_deleting
 from podwire.emulator.kube.client.placement import matches_node_affinity, untolerated_taint
@@ -133,13 +134,9 @@ def _with_suspect(finding: Finding, change: ObjectChange, advice: str) -> Findin
     )
 
 
-def _key_of(service: Object) -> ObjectKey:
-    return ObjectKey("", "Service", namespace_of(service), name_of(service))
-
-
 def _set_at(policy: str, service: Object, evidence: Evidence) -> float:
     """Return the time since which a Service has its value of a traffic policy."""
-    own = search(evidence).where(lambda each: each.key == _key_of(service))
+    own = search(evidence).about(subject("Service", service))
     undo = own.first(
         lambda each: dig(each.result, "spec", policy) != dig(each.current, "spec", policy)
     )
@@ -159,7 +156,7 @@ def _may_have_taken_endpoint(
     before, after = change["before"], change["after"]
     if before is None:
         return False
-    if key_of(before) == _key_of(service):
+    if key_of(before) == ("", "Service", namespace_of(service), name_of(service)):
         return bool(dig(before, "spec", "selector") != dig(after, "spec", "selector"))
     if before["kind"] == "Node":
         if after is None or name_of(before) != name_of(node):
@@ -196,23 +193,16 @@ def _removes_pods(change: ObjectChange) -> bool:
     return bool(has_fewer or before["spec"]["template"] != after["spec"]["template"])
 
 
-def _pod_spec(obj: Object) -> Object:
-    spec: Object = dig(obj, "spec", "template", "spec") or obj["spec"]
-    return spec
-
-
 def _is_selected(obj: Object, service: Object) -> bool:
     """Return whether an object is one of a Service's pods, or a workload of them."""
-    if obj["kind"] not in ("Pod", *WORKLOADS) or namespace_of(obj) != namespace_of(service):
-        return False
-    return service_selects(service["spec"].get("selector"), pod_labels(obj))
+    return obj["kind"] in ("Pod", *WORKLOADS) and selects(service, obj)
 
 
 def _may_run(obj: Object, node: Object) -> bool:
     """Return whether a pod, or one of a workload, can be placed on a node."""
     if obj["spec"].get("replicas") == 0:
         return False
-    spec = _pod_spec(obj)
+    spec = pod_template(obj)["spec"]
     if spec.get("nodeName"):
         return bool(spec["nodeName"] == name_of(node))
     if dig(node, "spec", "unschedulable") and obj.get("kind") != "DaemonSet":
@@ -227,6 +217,6 @@ def _is_bound(obj: Object | None, node: Object, service: Object) -> bool:
     if obj is None or not _is_selected(obj, service) or not _may_run(obj, node):
         return False
     # Without any of these, the scheduler may choose any node.
-    spec = _pod_spec(obj)
+    spec = pod_template(obj)["spec"]
     is_placed = spec.get("nodeName") or spec.get("nodeSelector") or dig(spec, *_REQUIRED_NODES)
     return bool(is_placed) or obj["kind"] == "DaemonSet"

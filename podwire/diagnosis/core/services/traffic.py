@@ -80,7 +80,8 @@ def proxy_node(client: Client, exchange: Exchange, evidence: Evidence) -> str:
 
 def check_balancers(evidence: Evidence) -> Iterator[Finding]:
     """Yield the Services that get no address from MetalLB, or whose address is not announced."""
-    yield from _one_per_change(islice(_unassigned_services(evidence), MAX_EXPLAINED))
+    pending = filter(None, (unassigned(service, evidence) for service in evidence.all("Service")))
+    yield from _one_per_change(islice(pending, MAX_EXPLAINED))
     yield from _one_per_change(islice(_unannounced_services(evidence), MAX_EXPLAINED))
 
 
@@ -91,12 +92,6 @@ def _one_per_change(findings: Iterable[Finding]) -> list[Finding]:
         key = finding.remedy if remedy_in(finding).purpose == "undo" else finding.subject
         distinct[key] = with_effect(distinct[key], finding.cause) if key in distinct else finding
     return list(distinct.values())
-
-
-def _unassigned_services(evidence: Evidence) -> Iterator[Finding]:
-    for service in evidence.all("Service"):
-        if finding := unassigned(service, evidence):
-            yield finding
 
 
 def _unannounced_services(evidence: Evidence) -> Iterator[Finding]:

@@ -7,8 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from podwire.agents.controllers.shared.core.pods import is_finished
 from podwire.diagnosis.core.model.families import ANY_ADDRESS, version_of
 from podwire.diagnosis.core.views.objects import container_ports, machine_of, protocol_of
-from podwire.emulator.base.errors import UsageError
-from podwire.emulator.net.addr import format_ip, parse_address
+from podwire.emulator.net.addr import address_or_none, format_ip
 
 if TYPE_CHECKING:
     from podwire.diagnosis.core.model.attempt import Exchange
@@ -54,10 +53,8 @@ def host_ports(evidence: Evidence) -> list[HostPort]:
 
 def _canonical(host_ip: str) -> str:
     """Return an address as nodes print it; the API server also accepts a text that is none."""
-    try:
-        return format_ip(parse_address(host_ip))
-    except UsageError:
-        return host_ip
+    ip = address_or_none(host_ip)
+    return host_ip if ip is None else format_ip(ip)
 
 
 def dialed_host_port(exchange: Exchange, evidence: Evidence) -> HostPort | None:

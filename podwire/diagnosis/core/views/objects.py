@@ -16,6 +16,7 @@ from podwire.diagnosis.core.views.selectors import (
     ANY_NAMESPACE,
     MAX_CANDIDATES,
     WORKLOADS,
+    pod_labels,
     selected,
 )
 from podwire.emulator.base.commands import Command
@@ -23,7 +24,14 @@ from podwire.emulator.base.text import phrases
 from podwire.emulator.base.text.typos import similar, spellings
 from podwire.emulator.kube import counterfactuals
 from podwire.emulator.kube.apimachinery import hostports
-from podwire.emulator.kube.apimachinery.objects import dig, items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.labels import service_selects
+from podwire.emulator.kube.apimachinery.objects import (
+    condition_of,
+    dig,
+    items,
+    name_of,
+    namespace_of,
+)
 from podwire.emulator.kube.client.announcements import addresses_of
 from podwire.emulator.kube.client.meta import parse_time
 from podwire.emulator.net.addr import format_ip
@@ -128,11 +136,7 @@ def about_service(kind: FindingKind, service: Object, cause: str, remedy: str) -
 
 def condition(obj: Object, kind: str) -> Object:
     """Return a condition of an object's status; it is empty if there is none of this type."""
-    conditions: list[Object] = items(obj, "status", "conditions")
-    for candidate in conditions:
-        if candidate["type"] == kind:
-            return candidate
-    return {}
+    return dict(condition_of(obj, kind) or {})
 
 
 def _index_events(evidence: Evidence) -> Entries:
@@ -239,6 +243,12 @@ def selected_pods(service: Object, evidence: Evidence) -> list[Object]:
     if not labels:
         return []
     return list(selected("Pod", namespace_of(service), {"matchLabels": labels}, evidence))
+
+
+def selects(service: Object, obj: Object) -> bool:
+    """Return whether a Service selects a pod, or the pods of a workload."""
+    is_selected = service_selects(service["spec"].get("selector"), pod_labels(obj))
+    return is_selected and namespace_of(service) == namespace_of(obj)
 
 
 def selected_workloads(service: Object, evidence: Evidence) -> Iterator[tuple[str, Object]]:

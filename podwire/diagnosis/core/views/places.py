@@ -9,6 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING
 
+from podwire.diagnosis.core.model.families import prefix_length
 from podwire.diagnosis.core.model.finding import Finding, FindingKind, about_machine
 from podwire.diagnosis.core.model.obstacle import words
 from podwire.diagnosis.core.packets.journey import ROOT
@@ -16,14 +17,14 @@ from podwire.diagnosis.core.views.objects import label, machine_of, subject
 from podwire.emulator.base.commands import Command, suggest
 from podwire.emulator.base.text.phrases import capitalized
 from podwire.emulator.host.control.node_changes import Deletion
-from podwire.emulator.net.addr import parse_address
+from podwire.emulator.net.addr import Prefix, parse_address
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from podwire.diagnosis.core.model.evidence import Evidence, Object
     from podwire.diagnosis.core.model.finding import Depth
-    from podwire.emulator.host.control.node_state import Device, NamespaceState
+    from podwire.emulator.host.control.node_state import Device, NamespaceState, Route
 
 
 @dataclass(frozen=True)
@@ -175,6 +176,14 @@ def machine_with(evidence: Evidence, address: str) -> str:
     if pod := evidence.pods_by_address.get(address):
         return machine_of(pod["spec"].get("nodeName", ""), evidence)
     return evidence.stopped_owners.get(address, "")
+
+
+def route_to(address: str, routes: Iterable[Route], table: str = "main") -> Route | None:
+    """Return the route of a table that is used for an address, or None."""
+    ip = parse_address(address)
+    matching = (e for e in routes if e["table"] == table and ip in Prefix.parse_any(e["dst"]))
+    # Of several with one prefix, the first has the lowest metric.
+    return max(matching, key=lambda route: prefix_length(route["dst"]), default=None)
 
 
 def is_router(evidence: Evidence, name: str) -> bool:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.model.finding import Subject
-from podwire.diagnosis.core.views.selectors import WORKLOADS
-from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
+from podwire.diagnosis.core.views.selectors import WORKLOADS, pod_labels, pod_template
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.changes.merge import merged
 from podwire.emulator.kube.changes.records import ObjectKey
 from podwire.emulator.kube.client.meta import controller_of, labels_of
@@ -52,5 +52,4 @@ def pod_after(undo: Undo, pod: Object) -> Object:
 
 def _template(source: Object) -> Object:
     """Return the labels and the spec that a pod or a workload gives its pods."""
-    pod = dig(source, "spec", "template") or source
-    return {"metadata": {"labels": dig(pod, "metadata", "labels") or {}}, "spec": pod.get("spec")}
+    return {"metadata": {"labels": pod_labels(source)}, "spec": pod_template(source).get("spec")}

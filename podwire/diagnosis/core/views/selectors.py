@@ -35,11 +35,15 @@ MAX_CANDIDATES: Final = 16
 IndexKey = tuple[str, ...]
 
 
+def pod_template(obj: Object | None) -> Object:
+    """Return a pod itself, or the template of a workload's or a CronJob's pods."""
+    workload = dig(obj, "spec", "jobTemplate") or obj
+    return dig(workload, "spec", "template") or workload or {}
+
+
 def pod_labels(obj: Object) -> Object:
     """Return the labels of a pod, or those that a workload or a CronJob gives its pods."""
-    workload = dig(obj, "spec", "jobTemplate") or obj
-    pod = dig(workload, "spec", "template") or workload
-    return dig(pod, "metadata", "labels") or {}
+    return dig(pod_template(obj), "metadata", "labels") or {}
 
 
 def keys_of(kind: str, namespace: str, labels: Object) -> list[IndexKey]:
