@@ -519,9 +519,12 @@ async def test_typed_text_outlasts_the_page_or_leaving_needs_a_confirmation(
     await page.go(f"{server.url}#overlay")
     await type_key(page, "e")
     await page.type(".editor textarea", "changed")
+    # A dialog that closed for a moment would pass the next key to the terminal.
+    await page.evaluate("document.querySelector('.editor').onbeforetoggle = () => closes++")
+    await page.evaluate("window.closes = 0")
     for key in ("Escape", "Tab", "Escape", "Escape", "Escape"):
         await page.press(key)
-    assert await page.until(text) == "changed"
+    assert await page.evaluate(f"[closes, {text}]") == [0, "changed"]
     assert await page.evaluate(may_leave)
     await return_in_new_tab(page, f"{server.url}#overlay")
     assert await page.until(text) == "changed"

@@ -68,13 +68,16 @@ export function openEditor({ name, text }, draft, onInput, onClose) {
     );
   const remove = () => dialog.remove();
   const onclose = () => {
-    // Outside the text, Escape cancels unless that would lose changes. Preventing `cancel` is not
-    // enough, because browsers ignore that at the second Escape.
+    // A page cannot prevent a phone's back gesture from closing a dialog.
     if (!dialog.returnValue && field.value !== text) return dialog.showModal();
     remove();
     onClose(dialog.returnValue === "save" ? field.value : null);
   };
-  const oncancel = (event) => field.value !== text && event.preventDefault();
+  // Outside the text, Escape cancels unless that would lose changes. Preventing `cancel` is not
+  // enough, because browsers ignore that at the second Escape.
+  const onkeydown = (event) => {
+    if (event.key === "Escape" && field.value !== text) event.preventDefault();
+  };
   const buttons = h(
     "div",
     { class: "controls" },
@@ -84,7 +87,7 @@ export function openEditor({ name, text }, draft, onInput, onClose) {
   );
   const dialog = h(
     "dialog",
-    { class: "editor", "aria-label": "Editor", onclose, oncancel },
+    { class: "editor", "aria-label": "Editor", onclose, onkeydown },
     h("h2", {}, name),
     field,
     buttons,
