@@ -153,8 +153,8 @@ def podwire_cluster(request: pytest.FixtureRequest) -> Generator[Cluster]:
     ``seed``.  With ``time="virtual"``, the test must be ``async def``.  With ``explore`` or
     ``replay``, each run of the test has a new cluster.  With ``--podwire-attach``, this fixture and
     ``podwire_shared`` attach to that cluster instead, if it satisfies the arguments.  If its nodes
-    have other names than the default ones, a test does not attach if its strings, or those of its
-    file's helpers, name only nodes such as ``node-0``.
+    lack the default names, a test gets its own cluster if it and its file's helpers use only those
+    names, such as ``node-0``.
 
     Markers of the module, class, test and parameter are merged, and the most specific one takes
     precedence.  Mappings in place of a cluster file are merged field by field.  The fixtures also
@@ -200,9 +200,8 @@ def podwire_session(
     them.  Tests should request ``podwire_shared``, which undoes only their own changes, and waits
     until the fixtures' programs have recovered.
 
-    Code from ``serve`` runs only while its event loop does.  A synchronous fixture with
-    ``SyncCluster(cluster=podwire_session)`` suits all tests; after an async fixture, the tests must
-    run on its loop.  Virtual time, ``explore`` and ``replay`` need ``podwire_cluster``.
+    A synchronous fixture with ``SyncCluster(cluster=podwire_session)`` suits all tests; after an
+    async fixture that serves code, the tests must run on its event loop.
 
     Each worker of pytest-xdist has its own cluster.  With ``--podwire-attach``, this fixture stays
     attached for the whole session, and all workers use that one cluster.

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 INTRODUCTION: Final = """\
 This page lists every subcommand and option of `podwire`. `podwire SUBCOMMAND --help` prints the
 same information. For exit codes and environment variables, see [Podwire on the host](host.md)."""
-COMMON_OPTIONS: Final = "A subcommand that takes one of these options names it below its table."
+COMMON_OPTIONS: Final = "The section of each subcommand lists which of these options it takes."
 USAGE_WIDTH: Final = 90
 # Repeated rows hide what is particular to a subcommand.  An option that this many subcommands have
 # is therefore described only under "Common options".
@@ -93,7 +93,10 @@ def _section(command: Command, commands: Sequence[Command], common: Sequence[Row
     if len(command.words) > 1:
         yield f"{'#' * min(len(command.words), 3)} {command.name}"
         yield from _prose(command.parser.description or _sentence(command.summary))
-    yield md.fenced(_usage(command.parser, command.name), "text")
+    usage = _usage(command.parser, command.name)
+    # Without arguments or required options, it would only repeat the heading.
+    if usage.removesuffix(" [OPTIONS]") != command.name:
+        yield md.fenced(usage, "text")
     yield from _arguments(command, commands[: commands.index(command)], common)
     below = [each for each in commands if each.words[:-1] == command.words]
     links = [", ".join([e.link(e.words[-1]), *map(md.code, e.aliases)]) for e in below]

@@ -98,8 +98,8 @@ class ClusterFaults(ClusterObjects):
         """Return who can reach whom, like ``podwire trace --matrix``.
 
         Each running pod of ``namespace`` probes its Services and pods.  With ``nodes=True``, the
-        nodes and clients ping each other instead.  ``ip_version`` is 4 or 6, by default the
-        cluster's primary one.  Raises ``UsageError`` if no pod is running.
+        nodes, clients and routers ping each other instead.  ``ip_version`` is 4 or 6, by default
+        the cluster's primary one.  Raises ``UsageError`` if no pod is running.
         """
         check_switches(nodes=nodes)
         api, machines = self._api.client, self._machines
@@ -117,12 +117,11 @@ class ClusterFaults(ClusterObjects):
     async def diagnose(self, *, notes: bool = False, strict_probes: bool = False) -> list[Finding]:
         """Return the cluster's problems, the most likely cause first, like ``podwire diagnose``.
 
-        No packet is sent: the nodes follow imagined connections, and the causes are derived from
-        the API's objects and the state of kernels and daemons.  The list is empty for a healthy
-        cluster.  With ``notes``, it also has the unusual but valid states, which have ``is_note``.
-        These include every pod that has been unready or overdue for deletion for 20 s without a
-        finding, except a deleted pod within its grace period.  With ``strict_probes``, a new
-        container's failing probe is a finding immediately, instead of after two minutes.
+        No packet is sent: the causes are derived from the API's objects and the state of kernels
+        and daemons.  The list is empty for a healthy cluster.  With ``notes``, it also has the
+        unusual but valid states, such as stuck pods, which have ``is_note``.  With
+        ``strict_probes``, a new container's failing probe is a finding immediately, instead of
+        after two minutes.
         """
         machines = self._machines
         findings, _ = await lasting_findings.settled_findings(

@@ -85,7 +85,7 @@ STACKS: Final = (
         "with_gevent",
         NEEDS_RUN,
         NEEDS_RUN,
-        "A lookup of a name reaches the host's resolver and draws no such error.",
+        "A lookup of a name reaches the host's resolver without such an error.",
     ),
     Stack("grpcio", "with_grpcio", NEEDS_RUN, NEEDS_RUN),
     Stack("`grpc.aio`", "with_grpcio_aio", NEEDS_RUN, NEEDS_RUN),
