@@ -58,10 +58,7 @@ def cluster_of(origin: Origin, lesson: Lesson | None) -> ClusterSpec:
         fields = {**PLAYGROUND, "systemPods": origin.system_pods}
         spec = load_spec(json.dumps(fields), network=origin.network)
     if origin.is_enforcing:
-        # A map would make nodes leave the shortcut, which a replay, without one, cannot repeat.
-        # But nodes cannot start through routers that the learner has yet to configure.
-        has_bgp = bool(spec.routers) and all(router.speaks_bgp for router in spec.routers)
-        return replace(spec, emulates_control=True) if spec.fabric is None or has_bgp else spec
+        return spec
     return replace(
         spec,
         network=without_added_policies(spec.network),

@@ -156,7 +156,9 @@ class Run:
             self._audience.send("progress", text=what, done=next(steps), total=total)
 
         report("Starting the cluster")
-        self.machines = machines = Simulated(cluster_of(self._log.origin, lesson))
+        # A map would make nodes leave the shortcut, which a replay, without one, cannot repeat.
+        machines = Simulated(cluster_of(self._log.origin, lesson), has_shortcut=False)
+        self.machines = machines
         await machines.start()
         stack.push_async_callback(machines.stop)
         self._pacer.budget = CpuBudget(len(machines_of(machines.initial_status)))

@@ -118,12 +118,15 @@ class VirtualCluster:
         spec: ClusterSpec,
         directory: Path,
         controllers: tuple[str, ...] = CONTROLLERS,
+        *,
+        has_shortcut: bool = True,
     ) -> VirtualCluster:
         """Start a cluster with its files in ``directory``, and return it when it is ready."""
         if len(spec.nodes) >= LARGE_CLUSTER_NODES:
             world.loop.collect_less_often()
         with COLLECTOR.starting_cluster(), cluster_filters():
             cluster = cls(world, spec, directory, controllers)
+            cluster._site.has_shortcut = has_shortcut
             try:
                 await cluster._start_components()
             except BaseException:

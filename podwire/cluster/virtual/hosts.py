@@ -50,6 +50,8 @@ class SharedInfrastructure:
     def __init__(self, world: World, direct: Collection[str] = ()) -> None:
         self.world = world
         self.direct = direct
+        # If false, each node leaves the shortcut as it boots; see ``emulator.net.aio.shortcut``.
+        self.has_shortcut = True
         self.segment = Segment(world)
         self.control = InProcess()
         self.faults = MemoryStore(self.control)
@@ -191,6 +193,8 @@ class NodeHost(Component):
 
     def _boot(self, env: RoleEnv) -> Coroutine[Any, Any, None]:
         self.node = Node(self.config, env, self)
+        if not self._site.has_shortcut:
+            self.node.uplink.shortcut.leave()
         self._site.control.tally_readers[str(self.config.control_socket)] = self._tallies
         return self.node.run()
 

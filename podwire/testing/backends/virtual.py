@@ -49,12 +49,12 @@ if TYPE_CHECKING:
 class Simulated(Machines):
     """One machine for each node, and two for the API server and etcd."""
 
-    def __init__(self, spec: ClusterSpec) -> None:
+    def __init__(self, spec: ClusterSpec, *, has_shortcut: bool = True) -> None:
         """Raise UsageError for settings that virtual time cannot honour."""
         check_supported(spec)
         for warning in spec_warnings(spec):
             issue_warning(warning, stacklevel=2)
-        self._spec = spec
+        self._spec, self._has_shortcut = spec, has_shortcut
         self._cluster: VirtualCluster | None = None
         self._folder: Path | None = None
 
@@ -77,7 +77,9 @@ class Simulated(Machines):
         remove_leftovers()
         self._folder = create_directory()
         try:
-            self._cluster = await VirtualCluster.start(world, self._spec, self._folder)
+            self._cluster = await VirtualCluster.start(
+                world, self._spec, self._folder, has_shortcut=self._has_shortcut
+            )
         except BaseException:
             await self.stop()
             raise

@@ -86,6 +86,19 @@ def test_a_capture_on_the_map_is_replayed_and_ends_with_its_page(page: Page) -> 
     until_captures(0)
 
 
+def test_a_map_does_not_change_the_traffic_of_a_lesson_with_links(page: Page) -> None:
+    cluster = {"nodes": 2, "network": "gossip", "links": [{"ends": ["node-0", "node-1"]}]}
+    start = {"name": "mine", "lesson": example_with(cluster=cluster)}
+    page.start(**start)
+    page.open("/podwire/map")
+    page.run("podwire crash node-1; sleep 3; podwire heal; sleep 20")
+    page.run("podwire exec node-1 -- sh -c 'ip -s link show eth0; ss -tn'")
+
+    recorded = page.screens
+    assert "ESTAB" in recorded[0]
+    assert reloaded(page, **start) == recorded
+
+
 def test_undo_returns_to_before_the_last_command(page: Page) -> None:
     page.start(network=networks.DEFAULT)
     page.type("kubectl create configmap kept\r")
