@@ -13,12 +13,13 @@ from podwire.diagnosis.core.model.families import version_of
 from podwire.diagnosis.core.views.objects import (
     SERVICE_NAME,
     endpoints_of,
+    entries_in,
     external_addresses,
     ports_of,
 )
 from podwire.diagnosis.gather import list_if_defined, versions_of
 from podwire.emulator.base.errors import PodwireError
-from podwire.emulator.kube.apimachinery.objects import items, name_of, namespace_of
+from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.meta import pod_ips
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, ENDPOINTSLICES, PODS, SERVICES
@@ -151,7 +152,9 @@ class Directory:
         spec = service["spec"]
         slices = await self._slices(service, version_of(address))
         endpoints = endpoints_of(service, port, slices)
-        is_topological = spec.get("internalTrafficPolicy") == "Local" or _has_hints(slices)
+        # Topology hints restrict an endpoint to some clients.
+        has_hints = any("hints" in entry for entry in entries_in(slices.all("EndpointSlice")))
+        is_topological = spec.get("internalTrafficPolicy") == "Local" or has_hints
         servers = []
         if address in cluster_ips(spec) and not is_topological:
             servers = [(endpoint.ip, endpoint.port) for endpoint in endpoints if endpoint.port]
@@ -187,14 +190,6 @@ class Directory:
                 reasons = [condition.get("reason") for condition in conditions]
                 return "NewReplicaSetAvailable" not in reasons
         return False
-
-
-def _has_hints(slices: Evidence) -> bool:
-    """Return whether an endpoint has topology hints, which restrict it to some clients."""
-    for endpoint_slice in slices.all("EndpointSlice"):
-        if any("hints" in endpoint for endpoint in items(endpoint_slice, "endpoints")):
-            return True
-    return False
 
 
 def cluster_ips(spec: Object) -> Sequence[str]:

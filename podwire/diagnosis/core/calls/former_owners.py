@@ -10,14 +10,17 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from podwire.diagnosis.core.history.periods import time_span
+from podwire.diagnosis.core.journal.undoing import by_undoing
 from podwire.diagnosis.core.model.finding import Depth, FindingKind
 from podwire.diagnosis.core.services.addresses import (
+    about_address,
     frontend_keys,
     frontend_of,
     is_unused,
     node_at,
     services_at,
 )
+from podwire.diagnosis.core.services.ingresses import undo_of_type
 from podwire.diagnosis.core.views.objects import (
     external_addresses,
     label,
@@ -150,11 +153,8 @@ def with_former_owner(finding: Finding, attempt: Attempt, evidence: Evidence) ->
         f"Use the Service's present address{_whereabouts(former, address, evidence)}, "
         "or give it that one again."
     )
-    return replace(
-        finding,
-        kind=FindingKind.UNUSED_ADDRESS,
-        depth=Depth.SERVICE,
-        cause=cause,
-        problem="",
-        remedy=remedy,
-    )
+    undo = undo_of_type(subject("Service", former.service), evidence)
+    if undo and undo.change["time"] == former.change["time"] and address in former.change["held"]:
+        remedy = by_undoing(undo, "If clients still use that address, undo that change")
+    unused = about_address(FindingKind.UNUSED_ADDRESS, address, cause, remedy)
+    return replace(unused, changes=finding.changes, replaced_kinds=finding.replaced_kinds)

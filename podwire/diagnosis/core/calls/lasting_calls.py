@@ -18,6 +18,7 @@ from podwire.diagnosis.core.model.finding import (
     FindingKind,
     as_clause,
     replacing,
+    reworded,
 )
 from podwire.diagnosis.core.services.activity import activity_of, is_self_check, persists
 from podwire.diagnosis.core.services.containers import container_statuses
@@ -113,14 +114,7 @@ def _note(call: str, cause: Finding, pods: Sequence[str], unexamined: int) -> Fi
     if unexamined:
         callers += f" (and in {unexamined} more, not examined)"
     sentence = f"The {call} keeps failing in {callers}: {as_clause(cause.cause)}"
-    note = replace(
-        cause,
-        kind=FindingKind.FAILING_CALL,
-        cause=sentence,
-        problem="",
-        consequence="",
-        is_note=True,
-    )
+    note = reworded(cause, sentence, kind=FindingKind.FAILING_CALL, is_note=True)
     # The remedy may end with a hostname to copy, whose meaning a final dot would change.
     return replacing(replace(punctuated(note), remedy=cause.remedy), cause)
 

@@ -76,14 +76,9 @@ def _name_of(queries: Sequence[ServerCall]) -> str:
     shortest = min(names, key=len)
     if len(names) == 1:
         return f"{shortest}."
-    labels = shortest.split(".")
-    while len(labels) > 1 and not all(f"{name}.".startswith(_dotted(labels)) for name in names):
-        labels.pop()
-    return ".".join(labels)
-
-
-def _dotted(labels: Sequence[str]) -> str:
-    return ".".join(labels) + "."
+    while "." in shortest and not all(f"{name}.".startswith(f"{shortest}.") for name in names):
+        shortest = shortest.rpartition(".")[0]
+    return shortest
 
 
 def name_to_look_up(suspect: Suspect, namespace: str) -> str:

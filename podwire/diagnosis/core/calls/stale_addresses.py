@@ -16,7 +16,7 @@ from podwire.diagnosis.core.dns.server import PORT as DNS_PORT
 from podwire.diagnosis.core.history.losses import RECENT_S, histories, losses_of
 from podwire.diagnosis.core.history.periods import time_span
 from podwire.diagnosis.core.model.families import version_of
-from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject, reworded
 from podwire.diagnosis.core.services.addresses import is_unused, is_within
 from podwire.diagnosis.core.services.sockets import listeners_at
 from podwire.diagnosis.core.views.objects import kubectl, label, subject
@@ -64,9 +64,7 @@ def with_stale_address(finding: Finding, attempt: Attempt, evidence: Evidence) -
     else:
         cause = f"{server} connects to {address} of Service {label(former)}, which was deleted."
         remedy = resolve_again(pod, evidence).after("Create the Service again, and then")
-    return replace(
-        finding, cause=cause, problem="", consequence="", remedy=remedy, subject=subject("Pod", pod)
-    )
+    return reworded(finding, cause, remedy=remedy, subject=subject("Pod", pod))
 
 
 def _with_name_server(

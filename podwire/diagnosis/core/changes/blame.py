@@ -14,13 +14,11 @@ from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.changes import servers, service_trials
 from podwire.diagnosis.core.changes.relevance import (
-    has_released_an_address,
     touches,
 )
 from podwire.diagnosis.core.journal.search import Search, search
-from podwire.diagnosis.core.journal.undoing import by_undoing, command_line, continued
+from podwire.diagnosis.core.journal.undoing import command_line, continued
 from podwire.diagnosis.core.model.finding import Depth, FindingKind, remedy_in
-from podwire.diagnosis.core.services.addresses import about_address, is_unused
 from podwire.diagnosis.core.views.objects import label, listed
 from podwire.diagnosis.core.views.selectors import WORKLOADS
 from podwire.emulator.base.commands import Command
@@ -77,12 +75,7 @@ def blamed(finding: Finding, attempt: Attempt | None, scope: Scope, evidence: Ev
         return with_undo(finding, certain, pods_of(certain))
     if suspect := of_servers.first():
         return with_suspect(finding, suspect.clause)
-    if repair:
-        return with_undo(finding, repair)
-    release = suspects.first(lambda undo: has_released_an_address(undo.change, scope, evidence))
-    if release and finding.depth is Depth.UNKNOWN:
-        return _about_released_address(release, deciding, evidence) or finding
-    return finding
+    return with_undo(finding, repair) if repair else finding
 
 
 def _suspects(finding: Finding, scope: Scope, evidence: Evidence) -> Search:
@@ -107,23 +100,6 @@ def _repair(
         return None
     works = partial(service_trials.leads_to_servers, attempt, scope, suspects.evidence)
     return None if works(suspects.evidence) else suspects.repair(works)
-
-
-def _about_released_address(
-    undo: Undo, attempt: Attempt | None, evidence: Evidence
-) -> Finding | None:
-    """Return the finding that a client's address has no owner since a Service lost its own."""
-    failed = [each for each in attempt.made_for("connect") if each.failed] if attempt else []
-    if not failed or not is_unused(failed[0].address, evidence):
-        return None
-    if failed[0].address not in undo.change["held"]:
-        return None
-    cause = (
-        f"No machine or Service has the address {failed[0].address}, and Service {undo.key.name} "
-        f"has released that of its load balancer: {undo.clause}."
-    )
-    remedy = by_undoing(undo, "If clients still use that address, undo that change")
-    return about_address(FindingKind.UNUSED_ADDRESS, failed[0].address, cause, remedy)
 
 
 def with_undo(finding: Finding, undo: Undo, pods: Sequence[Object] = ()) -> Finding:

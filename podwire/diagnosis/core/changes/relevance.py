@@ -69,7 +69,7 @@ def touches(change: ObjectChange, scope: Scope, evidence: Evidence) -> bool:
     for version in (change["before"], change["after"]):
         if version and (_is_on_path(version, scope) or _configures(version, scope, evidence)):
             return not _is_only_for_people(change, evidence)
-    return has_released_an_address(change, scope, evidence)
+    return _has_released_an_address(change, scope, evidence)
 
 
 def _is_only_for_people(change: ObjectChange, evidence: Evidence) -> bool:
@@ -125,7 +125,7 @@ def _has_taken_an_address(obj: Object, scope: Scope) -> bool:
     return not scope.addresses.isdisjoint(items(obj, "spec", "externalIPs"))
 
 
-def has_released_an_address(change: ObjectChange, scope: Scope, evidence: Evidence) -> bool:
+def _has_released_an_address(change: ObjectChange, scope: Scope, evidence: Evidence) -> bool:
     """Return whether a Service is no load balancer any more, and the client's address is unused.
 
     If the journal does not have the Service's former address, any unused one counts.

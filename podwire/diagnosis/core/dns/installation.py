@@ -8,11 +8,10 @@ finds edits that are old.
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from podwire.agents.controllers.clusterdns.core import NAMESPACE, installed
-from podwire.diagnosis.core.model.finding import FindingKind
+from podwire.diagnosis.core.model.finding import FindingKind, reworded
 from podwire.diagnosis.core.views.objects import kubectl, label
 from podwire.emulator.base.commands import Command
 from podwire.emulator.base.remedy import Remedy
@@ -90,12 +89,8 @@ def with_changed_field(failure: Finding, evidence: Evidence) -> Finding | None:
         kind, *path = field.split("/")
         original = originals[kind]
         if difference := _difference(original, path, evidence):
-            return replace(
-                failure,
-                cause=f"{failure.cause}; {kind} {label(original)} {difference.predicate}",
-                problem="",  # so that Finding derives it from the new cause
-                remedy=Remedy("Restore it", difference.command),
-            )
+            cause = f"{failure.cause}; {kind} {label(original)} {difference.predicate}"
+            return reworded(failure, cause, remedy=Remedy("Restore it", difference.command))
     return None
 
 
@@ -134,12 +129,8 @@ def _value_at(value: Any, path: list[str]) -> Any:
 def _is_unchanged(actual: Any, wanted: Any) -> bool:
     """Return whether a field has the wanted value; a list of objects may have further ones."""
     if isinstance(wanted, list) and isinstance(wanted[0], dict):
-        return all(_has_item(actual or (), item) for item in wanted)
+        return all(any(_includes(each, item) for each in actual or ()) for item in wanted)
     return bool(actual == wanted)
-
-
-def _has_item(actual_items: Any, wanted: Object) -> bool:
-    return any(_includes(item, wanted) for item in actual_items)
 
 
 def _includes(actual: Any, wanted: Any) -> bool:

@@ -27,6 +27,7 @@ from podwire.diagnosis.core.services.addresses import services_at
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.diagnosis.core.views.objects import (
     about_service,
+    entries_in,
     is_endpoint_ready,
     kubectl,
     label,
@@ -247,7 +248,8 @@ def why_no_records(
 
 def why_no_host(name: ServiceName, service: Object, evidence: Evidence) -> Finding | None:
     """Explain a name whose host is none of a Service's ready endpoints."""
-    hostnames = _ready_hostnames(service, evidence)
+    entries = filter(is_endpoint_ready, entries_in(slices_of(service, evidence)))
+    hostnames = [entry["hostname"] for entry in entries if "hostname" in entry]
     if not name.host or name.host in hostnames:
         return None
     cause = f"Service {label(service)} has no ready pod with the hostname {name.host}"
@@ -263,16 +265,6 @@ def why_no_host(name: ServiceName, service: Object, evidence: Evidence) -> Findi
             break
     remedy = f"Use a ready pod that has hostname {name.host} and subdomain {name.service}"
     return about_service(FindingKind.NAME_NO_HOST, service, cause, remedy)
-
-
-def _ready_hostnames(service: Object, evidence: Evidence) -> list[str]:
-    """Return the hostnames of a Service's ready endpoints."""
-    hostnames = []
-    for endpoint_slice in slices_of(service, evidence):
-        for entry in items(endpoint_slice, "endpoints"):
-            if is_endpoint_ready(entry) and "hostname" in entry:
-                hostnames.append(entry["hostname"])
-    return hostnames
 
 
 def _why_target_fails(

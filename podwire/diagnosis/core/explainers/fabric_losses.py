@@ -18,7 +18,6 @@ from podwire.diagnosis.core.model.finding import (
     Finding,
     FindingKind,
     Removal,
-    Subject,
     about_machine,
     as_clause,
     causing,
@@ -179,8 +178,7 @@ class _FabricLoss:
             Remedy("Use the address or name of a machine", suggest("status")),
             in_browser=Remedy("Use the address or name of a machine", "kubectl get nodes -o wide"),
         )
-        subject = Subject("Address", self._address)
-        finding = Finding(FindingKind.UNUSED_ADDRESS, Depth.SERVICE, cause, remedy, subject)
+        finding = addresses.about_address(FindingKind.UNUSED_ADDRESS, self._address, cause, remedy)
         return causing(finding, f"{router} cannot deliver to it")
 
     # Routing loops

@@ -120,7 +120,8 @@ def _explain_response(attempt: Attempt, exchange: Exchange, evidence: Evidence) 
             return why_tls_is_used(service, evidence)
         return None
     target = attempt.destination
-    if target.kind == "Ingress" or _has_reached_ingress_controller(attempt, evidence):
+    receivers = (each.receiver[0] for each in attempt.exchanges)
+    if target.kind == "Ingress" or any(_is_ingress_controller(ip, evidence) for ip in receivers):
         status, source = exchange.http_status, _source_at_server(attempt, exchange)
         return why_request_failed(
             target.host, target.path, status, evidence, body=exchange.body, source=source
@@ -140,14 +141,6 @@ def _source_at_server(attempt: Attempt, request: Exchange) -> str:
             if (step["event"], step["direction"]) == ("deliver", "request"):
                 return step["header"]["src"]
     return ""
-
-
-def _has_reached_ingress_controller(attempt: Attempt, evidence: Evidence) -> bool:
-    for exchange in attempt.exchanges:
-        ip, _port = exchange.receiver
-        if _is_ingress_controller(ip, evidence):
-            return True
-    return False
 
 
 def _is_ingress_controller(ip: str, evidence: Evidence) -> bool:

@@ -57,6 +57,7 @@ from podwire.diagnosis.core.model.finding import (
     Subject,
     as_clause,
     replacing,
+    reworded,
     with_effect,
 )
 from podwire.diagnosis.core.services.addresses import services_at
@@ -269,7 +270,7 @@ def _unrecorded_outage(thing: Lapsing, evidence: Evidence) -> Finding | None:
 
 
 def _lapse_note(thing: Lapsing, cause: str) -> Finding:
-    return replace(_lapse_finding(thing), cause=cause, problem="", is_note=True)
+    return reworded(_lapse_finding(thing), cause, is_note=True)
 
 
 def _repeating(thing: Lapsing, evidence: Evidence) -> Finding | None:

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import json
 import shlex
+from itertools import chain
 from typing import TYPE_CHECKING, Final, NamedTuple
 
 from podwire.diagnosis.core.history.losses import histories
@@ -29,7 +30,7 @@ from podwire.emulator.base.remedy import Remedy
 from podwire.emulator.kube.changes.records import key_of, object_of
 
 if TYPE_CHECKING:
-    from collections.abc import Hashable, Iterator, Sequence
+    from collections.abc import Hashable, Sequence
 
     from podwire.diagnosis.core.model.evidence import Evidence
     from podwire.emulator.host.control.node_changes import NodeChange
@@ -234,13 +235,9 @@ def _repeated_changes(evidence: Evidence) -> list[Repeated]:
 
 def ended_loops(evidence: Evidence) -> list[Repeated]:
     """Return the changes that a job has repeated, which is no longer running."""
-    all_repeated = _all_repeated(evidence.origin or evidence)
+    things = (evidence.origin or evidence).derived(by_thing).values()
+    all_repeated = chain.from_iterable(map(_by_action, things))
     return [each for each in all_repeated if each.job and not each.is_automatic]
-
-
-def _all_repeated(evidence: Evidence) -> Iterator[Repeated]:
-    for of_thing in evidence.derived(by_thing).values():
-        yield from _by_action(of_thing)
 
 
 def _by_action(of_thing: list[Entry]) -> list[Repeated]:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field, replace
 from enum import IntEnum, StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from podwire.diagnosis.core.model.change import Change  # noqa: TC001 - for get_type_hints
 from podwire.emulator.base.remedy import Remedy
@@ -361,6 +361,11 @@ def causing(finding: Finding, consequence: str) -> Finding:
         return finding
     cause = f"{finding.problem}, so {consequence}{_period(finding.cause)}"
     return replace(finding, cause=cause, consequence=consequence)
+
+
+def reworded(finding: Finding, cause: str, **fields: Any) -> Finding:
+    """Return a finding with another cause, all of which is its problem, and other fields."""
+    return replace(finding, cause=cause, problem="", consequence="", **fields)
 
 
 def removing(finding: Finding, removal: Removal | None) -> Finding:

@@ -33,6 +33,7 @@ from podwire.diagnosis.core.model.finding import (
     FindingKind,
     Subject,
     as_clause,
+    reworded,
 )
 from podwire.diagnosis.core.servers.alternatives import ROUTING_KINDS
 from podwire.diagnosis.core.servers.handling import host_rank
@@ -118,9 +119,7 @@ def blame(
         return following(known, undo)
     finding = _about_difference(alternative, url, symptom)
     if known:
-        finding = _reworded(
-            finding, f"{finding.problem}; {as_clause(known.problem)}", finding.remedy
-        )
+        finding = reworded(finding, f"{finding.problem}; {as_clause(known.problem)}")
     return punctuated(finding)
 
 
@@ -184,10 +183,6 @@ def added_backend(
     )
     remedy = _undo_remedy(undo)
     return Finding(FindingKind.MISROUTED, Depth.SERVICE, cause, remedy, today.rule.subject), odd[0]
-
-
-def _reworded(finding: Finding, cause: str, remedy: str) -> Finding:
-    return replace(finding, cause=cause, problem="", remedy=remedy)
 
 
 # Two rules for the same requests

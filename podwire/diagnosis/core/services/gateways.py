@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import by_undoing
-from podwire.diagnosis.core.model.finding import Depth, FindingKind
+from podwire.diagnosis.core.model.finding import Depth, FindingKind, reworded
 from podwire.diagnosis.core.reasons import finding_of
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.diagnosis.core.views.objects import punctuated
@@ -62,7 +62,7 @@ def _with_deleted_parent(finding: Finding, evidence: Evidence) -> Finding:
         return finding
     cause = f"{finding.problem}, because {undo.clause}"
     remedy = by_undoing(undo, f"Create the deleted Gateway {undo.key.name} again")
-    return replace(finding, cause=cause, problem="", remedy=remedy)
+    return reworded(finding, cause, remedy=remedy)
 
 
 def check_gateways(evidence: Evidence) -> list[Finding]:

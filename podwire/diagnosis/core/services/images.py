@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind
+from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, reworded
 from podwire.diagnosis.core.model.groups import by_key
 from podwire.diagnosis.core.services.containers import LOAD_IMAGE, container_statuses
 from podwire.diagnosis.core.views.objects import containers_of, label, listed, port_numbers, subject
@@ -44,10 +43,7 @@ def _as_one(pulls: Sequence[Finding]) -> Finding:
     effects = [pull.cause for pull in pulls]
     for pull in pulls:
         effects += [effect for effect in pull.effects if effect not in pull.cause]
-    problem = f"{len(pods)} pods cannot pull their images"
-    return replace(
-        pulls[0], cause=f"{problem}.", problem=problem, consequence="", effects=tuple(effects)
-    )
+    return reworded(pulls[0], f"{len(pods)} pods cannot pull their images.", effects=tuple(effects))
 
 
 def stand_in_remedy() -> str:

@@ -6,13 +6,19 @@ The explanations assume ingress-nginx.  For problems behind the controller, see
 
 from __future__ import annotations
 
-from dataclasses import replace
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final
 
 from podwire.diagnosis.core.journal.search import search
 from podwire.diagnosis.core.journal.undoing import by_undoing
-from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, with_effect
+from podwire.diagnosis.core.model.finding import (
+    Depth,
+    Finding,
+    FindingKind,
+    Subject,
+    reworded,
+    with_effect,
+)
 from podwire.diagnosis.core.services.addresses import about_address
 from podwire.diagnosis.core.services.endpoints import why_no_endpoints
 from podwire.diagnosis.core.services.ingress_access import why_rejected
@@ -74,8 +80,7 @@ def class_problem(ingress: Object, evidence: Evidence) -> Finding | None:
         lambda trial: _may_be_served(trial.get(*own) or ingress, trial)
     ):
         cause = f"{finding.cause}; this follows a change: {undo.clause}"
-        remedy = by_undoing(undo, "Undo that change")
-        return replace(finding, cause=cause, problem="", remedy=remedy)
+        return reworded(finding, cause, remedy=by_undoing(undo))
     return finding
 
 
@@ -199,7 +204,7 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
                 "Set loadBalancerPool in the cluster file, or use that Service's node port",
                 in_browser="Use that Service's node port",
             )
-            if undo := _undo_of_type(service, evidence):
+            if undo := undo_of_type(subject("Service", service), evidence):
                 cause += f"; this follows a change: {undo.clause}"
                 remedy = by_undoing(
                     undo,
@@ -210,11 +215,11 @@ def why_no_address(ingress: Object, evidence: Evidence) -> Finding | None:
     return None
 
 
-def _undo_of_type(service: Object, evidence: Evidence) -> Undo | None:
-    """Return the undo of the edit since which a Service is no longer a LoadBalancer."""
-    if dig(service, "spec", "type") == "LoadBalancer":
+def undo_of_type(service: Subject, evidence: Evidence) -> Undo | None:
+    """Return the undo of the change since which a Service is no longer a LoadBalancer."""
+    if dig(evidence.get(*service), "spec", "type") == "LoadBalancer":
         return None
-    edits = search(evidence).about(subject("Service", service))
+    edits = search(evidence).about(service)
     return edits.first(lambda undo: dig(undo.result, "spec", "type") == "LoadBalancer")
 
 

@@ -305,6 +305,11 @@ def slices_of(service: Object, evidence: Evidence) -> Sequence[Object]:
     return evidence.find(_index_slices, (namespace_of(service), name_of(service)))
 
 
+def entries_in(slices: Iterable[Object]) -> list[Object]:
+    """Return the endpoints that some EndpointSlices list, whatever their state."""
+    return [entry for endpoint_slice in slices for entry in items(endpoint_slice, "endpoints")]
+
+
 def port_key(port: Object) -> tuple[str, str]:
     """Return the name and the protocol, which relate a Service's port to an EndpointSlice's."""
     return port.get("name") or "", protocol_of(port)

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from podwire.diagnosis.core.calls.former_owners import with_former_owner
 from podwire.diagnosis.core.changes.listing import all_with_changes, with_changes
 from podwire.diagnosis.core.changes.relevance import touches
 from podwire.diagnosis.core.changes.scope import Scope, scope_of
@@ -228,11 +229,15 @@ def test_a_load_balancer_that_was_removed_explains_its_unused_address() -> None:
     def explained(write: Any, known: Finding = SYMPTOM, **journaled: Any) -> Finding:
         evidence = edited(site(balancer), write)
         evidence.object_changes[0].update(journaled)
-        return with_changes(known, attempt(probe(EXTERNAL_IP), client=OUTSIDE_CLIENT), evidence)
+        failed = attempt(probe(EXTERNAL_IP), client=OUTSIDE_CLIENT)
+        return with_former_owner(with_changes(known, failed, evidence), failed, evidence)
 
     found = explained(service("web"), held=[EXTERNAL_IP])
     assert (found.kind, found.subject) == ("unused-address", about(f"Address/{EXTERNAL_IP}"))
-    assert "Service web has released that of its load balancer" in found.cause
+    assert "Service web had it until a change" in found.cause
+    assert found.remedy.startswith("If clients still use that address, undo that change: ")
+    assert '"type":"LoadBalancer"' in found.remedy
+    assert "kubectl create" in explained(Delete(balancer), held=[EXTERNAL_IP]).remedy
     assert "may be the reason: Service web was deleted" in explained(Delete(balancer)).cause
     assert explained(service("web"), held=["172.18.0.201"]) == SYMPTOM
     assert explained(annotated(balancer), held=[EXTERNAL_IP]) == SYMPTOM

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any
 
+from podwire.diagnosis.core.calls.former_owners import with_former_owner
 from podwire.diagnosis.core.changes.listing import with_changes
 from podwire.diagnosis.core.model.finding import Depth
 from podwire.diagnosis.core.services import traffic
@@ -233,6 +234,6 @@ def test_an_unused_address_is_linked_to_the_service_that_is_no_load_balancer_any
     failed = attempt(probe("172.18.0.241"), client=OUTSIDE_CLIENT)
     assert with_changes(unknown, failed, evidence).remedy == unknown.remedy
     evidence = replace(evidence, object_changes=[change | {"held": ["172.18.0.241"]}])
-    found = with_changes(unknown, failed, evidence)
-    assert "has the address 172.18.0.241, and Service web has released" in found.cause
+    found = with_former_owner(with_changes(unknown, failed, evidence), failed, evidence)
+    assert "has the address 172.18.0.241; Service web had it until a change" in found.cause
     assert '"type":"LoadBalancer"' in found.remedy
