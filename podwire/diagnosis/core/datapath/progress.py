@@ -90,7 +90,7 @@ def _progress(exchange: Exchange, evidence: Evidence) -> _Progress:
 
 
 def _links_saved(sender: str, end: Step, target: str, evidence: Evidence) -> int:
-    """A router without any route for the packet has not brought it closer."""
+    """Return how many links closer to its target a packet has got; 0 if its router has no route."""
     if not evidence.topology.is_routed or not target or end["reason"] == "no_route":
         return 0
     fabric = evidence.derived(survey).fabric

@@ -1,6 +1,7 @@
 """Explains a lost packet by something that a user had built, and that a later command removed.
 
-A removed route, routing rule, address, neighbor entry or NAT rule is the cause if the packet would
+No daemon wants such state, so its absence is no deviation, and only the journal shows it.  A
+removed route, routing rule, address, neighbor entry or NAT rule is the cause if the packet would
 have used it.  For the rules of a firewall, the node itself is asked: see ``rule_trials.py``.
 
 For a removed NAT rule, only its addresses, protocol, destination ports and devices are compared
@@ -179,7 +180,7 @@ def _failed_lookups(loss: Loss, place: NetworkNamespace) -> Iterator[_Lookup]:
 
 
 def _needs_route(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
-    """A lookup would have chosen the route, or a check of the packet's source found it."""
+    """Return whether a lookup, or the check of the packet's source, would have used a route."""
     prefix, table = made.effect["subject"], _value_after("table", made.effect["before"], "main")
     route = made.effect["before"]
     # The kernel's own route has gone with an address or a device.
@@ -216,7 +217,7 @@ def _selects(rule: str, lookup: _Lookup, table: str) -> bool:
 
 
 def _needs_routing_rule(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
-    """The rule would have sent the packet to a table that has a route for it."""
+    """Return whether an ip rule would have sent the packet to a table with a route for it."""
     for lookup in _failed_lookups(loss, place):
         for route in place.state["routes"]:
             has_route = route["type"] == "unicast" and is_within(lookup.address, route["dst"])
@@ -226,7 +227,7 @@ def _needs_routing_rule(loss: Loss, place: NetworkNamespace, made: Made) -> bool
 
 
 def _needs_address(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
-    """The packet was for the address, or would have left through the address's subnet."""
+    """Return whether the packet was for an address, or would have left through its subnet."""
     prefix = made.effect["subject"]
     address = prefix.partition("/")[0]
     if address in loss.evidence.owners:
@@ -241,13 +242,13 @@ def _needs_address(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
 
 
 def _needs_neighbour(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
-    """Without the permanent entry, the next hop cannot be resolved."""
+    """Return whether the next hop cannot be resolved without a permanent entry."""
     is_unresolved = loss.reason == "neigh_failed" and place == loss.place
     return is_unresolved and loss.next_hop == made.effect["subject"] and not loss.is_intended
 
 
 def _needs_rule(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
-    """The rule would have translated or marked the request, or exempted it from a translation."""
+    """Return whether a rule would have translated or marked the request, or exempted it."""
     rule = made.effect["before"]
     if not rule.startswith("-A "):
         return False
@@ -271,7 +272,7 @@ def _needs_rule(loss: Loss, place: NetworkNamespace, made: Made) -> bool:
 
 
 def _is_own_drop(loss: Loss, place: NetworkNamespace) -> bool:
-    """A packet that is no longer redirected meets the firewall of the machine that it was for."""
+    """Return whether a packet that is no longer redirected has met the dialed host's firewall."""
     return place == loss.place and loss.target == loss.exchange.address
 
 

@@ -1,15 +1,19 @@
 """Decides whether a remedy may delete what a user has configured.
 
-The nodes walk flows as they are, and again as if the remedy's commands had run.  The remedy stays
-if a failing flow then gets further, and no working one fails.  Besides the flows of ``flow_plan``,
-those for which a user may have made the configuration are walked: to added addresses from other
-machines, to servers that are bound to such an address, and to machines outside the cluster.
+A route, rule or address that no daemon wants may be the fault, or may be a user's VPN that merely
+lies on a lost packet's path.  The state does not show which, and deleting the latter breaks more.
+
+So the nodes walk flows as they are, and again as if the remedy's commands had run.  The remedy
+stays if a failing flow then gets further, and no working one fails.  Besides the flows of
+``flow_plan``, those for which a user may have made the configuration are walked: to added addresses
+from other machines, to servers that are bound to such an address, and to machines outside the
+cluster.
 
 A packet gets further if it passes the rule that has dropped it, so equal rules go with that one.
 The undo of a replaced route is walked with its command suspended.
 
-What also serves destinations that no walk can reach is never deleted.  The exceptions of
-``flows/overlaps.py`` are tried instead.
+No walk can show that the hosts behind a VPN still work, because they are not emulated.  So what
+also serves such destinations is never deleted; the exceptions of ``overlaps.py`` are tried instead.
 """
 
 from __future__ import annotations
@@ -50,7 +54,7 @@ MAX_REMOVALS: Final = 16
 MAX_FLOWS: Final = 256
 # The equal copies of a dropping rule that a remedy deletes with it; each costs a walk.
 MAX_COPIES: Final = 8
-# For one added address.
+# For one added address: the remote clients, and the sockets to which they connect.
 MAX_CLIENTS: Final = 8
 MAX_PORTS: Final = 4
 
@@ -101,7 +105,7 @@ def _users_flows(machines: set[str], evidence: Evidence) -> Iterator[Flow]:
 
 
 def _may_use(machine: str, address: str, evidence: Evidence) -> bool:
-    """An address in the pod range is reached by accident, unless a user has routed it."""
+    """Return whether a machine is meant to reach an address; in the pod range, if routed there."""
     if not is_within(address, evidence.pod_cidr):
         return True
     deviations = evidence.nodes[machine]["namespaces"][0]["deviations"]

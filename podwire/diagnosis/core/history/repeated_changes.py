@@ -53,10 +53,12 @@ class Entry(NamedTuple):
     """A change of the journal; ``node`` is "" for that of an object."""
 
     age_s: float
+    # Equal for the changes of one route, daemon or object.
     thing: Hashable
     # Equal for the repetitions of one change.
     action: Hashable
     node: str
+    # The journal's record; exactly one of the two is set.
     on_node: NodeChange | None = None
     of_object: ObjectChange | None = None
 

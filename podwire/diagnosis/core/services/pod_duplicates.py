@@ -39,6 +39,7 @@ class _Holder(NamedTuple):
 
     place: NetworkNamespace
     name: str
+    # The address as its device has it, such as "10.244.1.5/24".
     with_length: str
 
     def __str__(self) -> str:
@@ -135,7 +136,7 @@ def _assigned_twice(owners: Sequence[_Holder]) -> Finding:
 
 
 def _remedy(owners: Sequence[_Holder]) -> str:
-    """Replace all of the pods: deleting only one can free the address that another still has."""
+    """Return the remedy that replaces all pods; deleting one could free the others' address."""
     commands = []
     for owner in owners:
         pod = owner.place.pod
