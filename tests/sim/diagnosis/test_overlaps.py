@@ -97,3 +97,18 @@ async def test_a_bridge_in_the_pod_range_keeps_its_address_while_it_is_in_use(
     assert f"removes the subnet {subnet} from br7" in remedy
     await apply_remedy(cluster, remedy)
     assert (await cluster.trace("client", "w1:80")).delivered
+
+
+@pytest.mark.podwire(time="virtual", network="calico", nodes=2, ip_family="ipv6")
+async def test_a_subnet_takes_the_pod_that_has_its_anycast_address(
+    podwire_cluster: Cluster,
+) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    # A replica of CoreDNS has the first address of node-1's block.
+    block = ip_network(f"{(await cluster.get('pod/w1'))['status']['podIP']}/122", strict=False)
+    stray = f"{block[14]}/124"
+    await sh(cluster, "node-0", f"{VPN}ip addr add {stray} dev vpn0 nodad")
+    await sh(cluster, "node-0", "ip6tables -A INPUT -i cali+ -p tcp -j REJECT")
+
+    assert [stray in each.cause for each in await cluster.diagnose()] == [True]

@@ -91,7 +91,9 @@ class Addressing(ABC):
                 return False
             if is_ipv4 and not kept:
                 return True
-            is_subnet = route.dst == prefix and removed == siblings
+            is_shared = route.type in (RouteType.ANYCAST, RouteType.BROADCAST)
+            is_edge = route.dst.network in (prefix.network, prefix.broadcast)
+            is_subnet = removed == siblings and (route.dst == prefix or (is_shared and is_edge))
             is_host = route.dst.size == 1 and route.dst.network == addr.ip
             return route.protocol == "kernel" and (is_subnet or is_host)
 

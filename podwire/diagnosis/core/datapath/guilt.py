@@ -263,7 +263,8 @@ def _has_decided(deviation: Mismatch, lookup: Step) -> bool:
     if kind == "route":
         # A more specific route would have won against the wanted one anyway.
         return prefix_length(route["dst"]) <= prefix_length(prefix)
-    if kind == "foreign-address" and route["type"] == "local":
+    # An address also makes its subnet's broadcast or anycast address the machine's own.
+    if kind == "foreign-address" and route["type"] in ("local", "broadcast", "anycast"):
         return True
     return route["dst"] == prefix
 
