@@ -143,9 +143,9 @@ class Sender:
         except PodwireError as error:
             self.silent[name] = str(error)
 
-    async def plan(self, address: str, port: int, udp: bool, question: str = "") -> PlannedProbe:
-        """Prepare a sample from the client."""
-        plan = await self._plan(address, port, udp, question)
+    async def plan(self, address: str, port: int) -> PlannedProbe:
+        """Prepare a sample of a TCP connection from the client."""
+        plan = await self._plan(address, port, udp=False, question="")
         await self.marker.mark([plan])
         return plan
 

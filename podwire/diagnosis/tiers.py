@@ -332,7 +332,7 @@ class _Server:
         # Through a Service, the request could reach another endpoint.
         if sender.client.pod and self.client.pod:
             address, port = self._request.receiver
-        opening = await sender.plan(address, port, udp=False)
+        opening = await sender.plan(address, port)
         await self._node.probe_watch(opening, self.client.ip, idle_s + timeout_s)
         try:
             await asyncio.sleep(idle_s)

@@ -41,7 +41,7 @@ class FullSize(Phase):
         endpoints = [endpoint for origin, endpoint in self.log.links if origin == address]
         if sender.client.pod and len(endpoints) > 1:
             address, port = connect.endpoint, connect.endpoint_port
-        opening = await sender.plan(address, port, udp=False)
+        opening = await sender.plan(address, port)
         # The server ignores its learned path MTU only for a SYN that it knows as a probe.
         hold = partial(sender.source.probe_hold, opening, timeout_s)
         plans, _ = await sender.record([opening], timeout_s, hold)

@@ -79,7 +79,7 @@ class Requests(Phase):
     async def get(self, url: Destination, server: Server) -> Probed:
         """Request a URL on a new connection to an address and port."""
         sender = self.sender
-        opening = await sender.plan(*server, udp=False)
+        opening = await sender.plan(*server)
         # It matches the client's first segment with data, and all that the server sends in return.
         data: PlannedProbe = {**opening, "number": opening["number"] + 2, "ident": 1}
         request = partial(
