@@ -23,6 +23,7 @@ from podwire.diagnosis.core.model.attempt import (
 )
 from podwire.diagnosis.core.model.families import only, version_of
 from podwire.diagnosis.core.model.finding import Depth, Finding, FindingKind, Subject
+from podwire.diagnosis.core.packets.journey import ROOT
 from podwire.diagnosis.core.services.activity import is_loopback
 from podwire.diagnosis.core.services.addresses import about_address, is_unused
 from podwire.diagnosis.core.services.sockets import open_ports
@@ -79,6 +80,10 @@ def attempt_for(
     call: FailedCall, pod: Object, flow: Flow, failure: Failure | None, evidence: Evidence
 ) -> Attempt | None:
     """Return a call as an attempt, given the walk of its flow; None if its path works now."""
+    if failure and not pod["spec"].get("hostNetwork"):
+        # If the node has the pod's address too, the walk has also started there.
+        own = [each for each in failure.exchanges if each.steps and each.steps[0]["netns"] != ROOT]
+        failure = failure._replace(exchanges=tuple(own) or failure.exchanges)
     if call["name"]:
         lost = failure.exchanges[:1] if failure else ()
         queries = tuple(replace(query, purpose="lookup") for query in lost)

@@ -18,6 +18,7 @@ from podwire.diagnosis.core.calls.repeated_calls import (
 from podwire.diagnosis.core.model.attempt import Failure, Flow
 from podwire.diagnosis.core.model.change import Change
 from podwire.emulator.base.remedy import Remedy
+from tests.support.diagnosis.bare_attempts import step
 from tests.support.diagnosis.calls import NO_DB, connection, lookup
 from tests.support.diagnosis.dns import DNS_IP, answer, dns_cluster, resolv_conf, resolver, review
 from tests.support.diagnosis.edits import annotated, edited, owned
@@ -98,6 +99,16 @@ def test_an_address_outside_the_cluster_is_the_cause_itself() -> None:
     assert (repeated.is_observed, repeated.share) == (True, 1)
     found = cause_of(repeated, WITH_DNS)
     assert (found.kind, found.subject) == ("unused-address", about("Address/192.0.2.1"))
+
+
+def test_a_call_takes_the_path_from_its_pod_if_the_node_has_that_address_too() -> None:
+    of_node, of_pod = (
+        replace(probe(), steps=(step("node-0", "sent", netns=netns),))
+        for netns in ("root", "cni-1")
+    )
+    failure = Failure(flow(), (of_node, of_pod), 1.0)
+    repeated = attempt_for(connection(CLUSTER_IP), CLIENT, failure.flow, failure, WITH_DNS)
+    assert repeated.exchanges == (of_pod,)
 
 
 def test_a_failed_walk_is_explained_only_by_a_known_cause() -> None:
