@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from tests.support.cluster.journal import check_journal
+from tests.support.upstream import restarts_api_server
 from tests.upstream.test_extensions import new_namespace, running
 
 if TYPE_CHECKING:
@@ -36,6 +37,7 @@ def test_the_audit_webhook_records_users_writes(cluster: Podwire) -> None:
 @pytest.mark.thorough(
     repeats="tests/e2e/cli/test_changes.py::test_the_journal_survives_a_crash_and_a_stop"
 )
+@restarts_api_server
 def test_the_journal_survives_a_crash() -> None:
     with running("journal", nodes=1) as cluster:
         check_journal(cluster)
