@@ -9,8 +9,11 @@ Inside ``Sandbox.entered()``, which must not await anything, two mechanisms prot
 
 A sandbox keeps what its packets have taught the kernel, so replies find their connections when it
 is entered again.  Where the kernel would draw or hash, the ``Surroundings`` choose.  Only
-impairments that lose every packet apply, and rate limits are never exceeded.  A sandbox starts
-without path MTUs, because a learned one hides a black hole only until it expires.
+impairments that lose every packet apply, and rate limits are never exceeded.
+
+Each connection starts without path MTUs, because a learned one hides a black hole only until it
+expires.  Nor does it see those of other imagined connections: two nodes that use each other's node
+ports would lower their tunnels' MTUs in turn, although no program may ever do that.
 """
 
 from __future__ import annotations
@@ -34,6 +37,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.devices.underlay import Egress, Underlay
     from podwire.emulator.net.stack.hooks import LocalDelivery
     from podwire.emulator.net.stack.ip.fib import Route
+    from podwire.emulator.net.stack.ip.icmp import IcmpLayer
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netfilter.conntrack.table import ConntrackTable
     from podwire.emulator.net.stack.netfilter.netfilter import Netfilter
@@ -46,6 +50,8 @@ MAX_WAITING: Final = 32
 
 # The packets that wait for ARP or neighbor discovery, by device and next hop.
 Waiting = dict[tuple["Device", int], list["Packet"]]
+# The tables of path MTUs in which a connection has made entries.
+LearnedMtus = dict["IcmpLayer", dict[int, tuple[int, float]]]
 # An object, the name of an attribute, and a value for it.
 _Attribute = tuple[object, str, object]
 
@@ -100,8 +106,9 @@ class Sandbox(Chance):
     def __init__(self, kernel: Kernel, world: Surroundings) -> None:
         self.kernel, self.world = kernel, world
         self.neighbours: dict[tuple[Device, int], bytes] = {}
-        # Those of the current connection; the caller replaces it.
+        # These two are of the current connection; see ``turn_to``.
         self.waiting: Waiting = {}
+        self.path_mtus: LearnedMtus = {}
         self._timers = Timers(lambda: None)
         self._stations: list[tuple[Fdb, FdbEntry]] = []
         self._conntracks: dict[NetNs, ConntrackTable] = {}
@@ -188,6 +195,14 @@ class Sandbox(Chance):
         if ns not in self._conntracks:
             self._conntracks[ns] = ns.netfilter.conntrack.scratch_copy()
         return self._conntracks[ns]
+
+    def turn_to(self, waiting: Waiting, path_mtus: LearnedMtus) -> None:
+        """Inside ``entered``, continue with the state of another connection."""
+        for icmp in self.path_mtus:
+            icmp.path_mtus = {}
+        for icmp, table in path_mtus.items():
+            icmp.path_mtus = table
+        self.waiting, self.path_mtus = waiting, path_mtus
 
     def settle(self) -> None:
         """Deliver the frames between devices."""

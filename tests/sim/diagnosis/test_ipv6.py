@@ -255,3 +255,17 @@ async def test_a_cluster_without_ipv6_rejects_it(podwire_cluster: Cluster) -> No
     ):
         with pytest.raises(UsageError, match=message):
             await podwire_cluster.trace("node-0", target)
+
+
+@pytest.mark.podwire(time="virtual", nodes=2, network="flannel", ip_family="ipv6", dns=False)
+async def test_the_node_ports_of_two_nodes_do_not_lower_each_others_path_mtu(
+    podwire_cluster: Cluster,
+) -> None:
+    """A node learns the MTU of flannel-v6.1 for the address of the other, which its tunnel uses."""
+    cluster = podwire_cluster
+    for node in cluster.nodes:
+        name = f"on-{node}"
+        await cluster.apply([pod(name, node, app=name), service(name, name, type="NodePort")])
+        await cluster.wait(f"service/{name}", "served")
+
+    assert await cluster.diagnose() == []

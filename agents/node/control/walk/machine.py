@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
     from podwire.emulator.net.stack.packet import Drop
-    from podwire.emulator.net.stack.sandbox import Waiting
+    from podwire.emulator.net.stack.sandbox import LearnedMtus, Waiting
     from podwire.emulator.net.stack.skb import Skb
 
 # Paths of one walk, which also bounds its conntrack entries; the walker sends fewer.
@@ -48,6 +48,7 @@ class _Path:
     def __init__(self, ends: Ends) -> None:
         self.ends = ends
         self.waiting: Waiting = {}
+        self.path_mtus: LearnedMtus = {}
         self.trace: TraceBuffer | None = None
         self.traced_stage = -1
         self.begin({})
@@ -98,7 +99,7 @@ class ImaginedMachine:
         self._path, path.ends.stage = path, turn.stage
         path.begin(turn.options)
         for sandbox in self._sandboxes:
-            sandbox.waiting = path.waiting
+            sandbox.turn_to(path.waiting, path.path_mtus)
         if turn.start is not None:
             self._start(*turn.start)
         if turn.repeats:

@@ -191,6 +191,8 @@ class IcmpLayer(ABC):
         mtu = max(mtu, self._family.min_path_mtu)
         if mtu >= known:
             return
+        if (sandbox := self._ns.kernel.sandbox) is not None:
+            self.path_mtus = sandbox.path_mtus.setdefault(self, {})
         table = self._table_for(trace)
         if len(table) >= MAX_PATH_MTUS:
             del table[next(iter(table))]
