@@ -147,3 +147,16 @@ async def test_a_forged_source_is_dropped_before_a_service_is_translated(
     forging = "ip netns exec {w1_netns} iptables -t nat -I POSTROUTING -j SNAT --to 192.0.2.7"
     facts = ("w1 changes the source to 192.0.2.7", "node-1's rules or policies drop")
     await check(podwire_cluster, [Fault("snat", "node-1", forging, facts, source="w1")])
+
+
+@pytest.mark.podwire(time="virtual", nodes=2)
+async def test_the_same_mistake_on_two_nodes_is_one_finding(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    for node in cluster.nodes:
+        await sh(cluster, node, "ip route del default")
+
+    (finding,) = await cluster.diagnose()
+
+    assert finding.cause.startswith("node-0 has no default route")
+    assert "node-1 has no default route." in finding.effects

@@ -64,8 +64,12 @@ _RETRY_S: Final = 1.0
 def check_kernels(evidence: Evidence) -> list[Finding]:
     """Return what nodes and pods have lost, their qdiscs and anomalies, and injected faults."""
     findings: list[Finding] = []
+    # The effects of a deviation name the other machines that have it, and its remedy covers them.
+    named: set[str] = set()
     for place in places(evidence):
-        findings += _check_namespace(place, evidence)
+        found = [e for e in _check_namespace(place, evidence) if f"{e.problem}." not in named]
+        named.update(effect for each in found if not each.is_note for effect in each.effects)
+        findings += found
     findings += [finding for _, _, finding in pod_links(evidence)]
     findings += [finding for _, finding in failed_pods(evidence)]
     findings += duplicates(evidence).values()

@@ -239,7 +239,8 @@ def _with_effects(findings: list[Finding], cause: Finding, effects: Sequence[str
 def same_fault(cause: Finding, findings: Sequence[Finding]) -> Finding | None:
     """Return the first finding that is about the same fault as ``cause``, or None."""
     for finding in findings:
-        if _identifiers(cause) & _identifiers(finding):
+        is_named = finding.kind == cause.kind and f"{cause.problem}." in finding.effects
+        if is_named or _identifiers(cause) & _identifiers(finding):
             return finding
     return None
 
