@@ -63,7 +63,8 @@ def record(home: Path) -> dict[str, str]:
         cluster.podwire("down")
     # Leave out the suggestions before the first prompt.
     screens["shell"] = screens["shell"][screens["shell"].index(f"$ {PING}") :]
-    return screens
+    # Show the default home instead of the temporary one.
+    return {title: text.replace(str(home), "~/.podwire") for title, text in screens.items()}
 
 
 def draw(screens: dict[str, str]) -> str:
