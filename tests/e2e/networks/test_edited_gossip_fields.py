@@ -37,6 +37,7 @@ pytestmark = [
 PORT: Final = 7946
 # The IPv4 and UDP headers.
 HEADERS: Final = 28
+LINK_DOWN: Final = "no response on the direct link"
 COPIES: Final = gossip_edits.FAST_PROTOCOL["retransmitMultiplier"]
 
 
@@ -149,7 +150,6 @@ def test_the_fields_of_the_protocol_are_applied(cluster: Supervised) -> None:
 async def check_routing(cli: Podwire, cluster: podwire.Cluster) -> None:
     await start_pods(cluster, "node-1", "node-0")
     web = await pod_ip(cluster, "web")
-    route, detour = f"ip route get {web}", r"via 172\.17\.4\.20[34] "
 
     async with cluster.impair("node-2", "node-3", delay="100ms", may_miss=True):
         await expect(cluster, "node-2", "ip route get 10.244.3.1", r"via \S+\.20[12] ")  # metric
@@ -159,11 +159,19 @@ async def check_routing(cli: Podwire, cluster: podwire.Cluster) -> None:
         # rerouteNodeTraffic
         assert " 0 received" in await sh(cluster, "node-0", "ping -c 1 -W 1 172.17.4.202")
 
+    async def shows(problem: str) -> bool:
+        return problem in (await asyncio.to_thread(cli.podwire, "status")).out
+
+    async def is_up() -> bool:
+        return not await shows(LINK_DOWN)
+
     async def is_flapping() -> bool:
+        await until(is_up, "the link is up", DEADLINE_S)
+        # A detour does not prove an outage: nodes take a shorter cut for loss, and avoid that too.
         async with cluster.cut("node-0", "node-1", may_miss=True):
-            await expect(cluster, "node-0", route, detour)
-        await expect(cluster, "node-0", "ping -c 3 -i 0.3 172.17.4.202", " 3 received")
-        return "has failed repeatedly" in (await asyncio.to_thread(cli.podwire, "status")).out
+            await until(lambda: shows(LINK_DOWN), "the link is down", DEADLINE_S)
+        await until(is_up, "the link is up again", DEADLINE_S)
+        return await shows("has failed repeatedly")
 
     await until(is_flapping, "the link is held down", DEADLINE_S)  # flapHoldDown
 
