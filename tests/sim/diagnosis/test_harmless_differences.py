@@ -68,7 +68,9 @@ async def test_the_mtu_of_a_client_or_router_is_a_note_if_no_node_has_a_larger_o
 async def test_an_mtu_that_the_next_pod_exceeds_is_a_finding(podwire_cluster: Cluster) -> None:
     for node in podwire_cluster.nodes:
         await sh(podwire_cluster, node, "ip link set eth0 mtu 1400")
-    assert await verdicts(podwire_cluster) == [("mtu", "node-0", False), ("mtu", "node-1", False)]
+    (finding,) = await podwire_cluster.diagnose(notes=True)
+    assert (finding.kind, finding.node, finding.is_note) == ("mtu", "node-0", False)
+    assert "node-1's eth0 has MTU 1400 instead of 1500." in finding.effects
 
 
 @pytest.mark.podwire(time="virtual", nodes=2, dns=False)

@@ -103,7 +103,8 @@ async def test_timeouts_end_responses_but_not_websockets(podwire_cluster: Cluste
         traced = await cluster.trace(far, f"{url}/?wait=2")
         assert traced.cause == (
             "HTTPRoute r allows less time than Service app needs to respond: "
-            "it has rules[0].timeouts.backendRequest of 1s."
+            "it has rules[0].timeouts.backendRequest of 1s; this follows a change: "
+            'in HTTPRoute r, spec.rules[0].timeouts.backendRequest was added: "1s".'
         )
 
 
