@@ -312,7 +312,6 @@ class _Session:
 
     async def _run(self) -> int:
         ctx, options = self._ctx, self._options
-        first = ctx.clock.monotonic()
         rejection: OSError | None = None
         try:
             self._send(1)
@@ -320,6 +319,7 @@ class _Session:
             if not isinstance(error, PacketTooLongError) and (self._busybox or self._lacks_route()):
                 return self._no_route(error)
             rejection = error
+        first = self._sent_at[1]
         self._header()
         if rejection is not None:
             self._report_rejected(rejection)
@@ -337,7 +337,7 @@ class _Session:
                     task.cancel()
         except TimeoutError:
             pass
-        last = max(self._sent_at.values(), default=first)
+        last = max(self._sent_at.values())
         elapsed = (ctx.clock.monotonic() if ctx.interrupt.is_set() else last) - first
         ctx.out(render_statistics(self._stats, options.host, elapsed, busybox=self._busybox))
         needed = options.count if options.deadline_s and options.count else 1
