@@ -129,6 +129,8 @@ def address_of(podwire: Podwire, pod: str) -> str:
     return address
 
 
+# Nodes that wait for the CPU extend their timeouts.
+@pytest.mark.serial
 @pytest.mark.thorough(
     repeats="tests/sim/networks/test_gossip_network.py"
     "::test_packets_detour_around_a_broken_link_and_return_to_it"
