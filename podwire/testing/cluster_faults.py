@@ -554,9 +554,14 @@ class ClusterFaults(ClusterObjects):
             replacement = self._chaos.on_schedule(os.fspath(timetable))
             if replacement is not None:
                 return replacement
-        may_miss = may_miss or schedules.is_replay(timetable)
+        is_replay = schedules.is_replay(timetable)
         return schedules.keep_schedule(
-            self, entries, self._machines.node_name, self._injector, may_miss=may_miss
+            self,
+            entries,
+            self._machines.node_name,
+            self._injector,
+            may_miss=may_miss or is_replay,
+            is_replay=is_replay,
         )
 
     @fault

@@ -361,8 +361,13 @@ async def keep_schedule(
     injector: Callable[[], Awaitable[Injector]],
     *,
     may_miss: bool,
+    is_replay: bool,
 ) -> AsyncGenerator[None]:
-    """Begin and end the faults while the block runs; ``canonical`` unifies the names of a node."""
+    """Begin and end the faults while the block runs; ``canonical`` unifies the names of a node.
+
+    The block waits for the lasting faults at 0 s, or its first packets would escape them.  That of
+    a replay does not, because a search injects its faults into a block that is already running.
+    """
     __tracebackhide__ = True
     first = await injector()
     unresolved = await _check_in_advance(first, entries)
@@ -370,6 +375,16 @@ async def keep_schedule(
     predecessors = _predecessors(entries, canonical, first.is_machine, first.members)
     over, healed = asyncio.Event(), [asyncio.Event() for _ in entries]
     misses: dict[int, str] = {}
+    awaited = {
+        index: asyncio.Event()
+        for index, entry in enumerate(entries)
+        if entry.kind.lasts and not (entry.at_s or predecessors[index] or is_replay)
+    }
+
+    async def while_active(index: int) -> None:
+        if index in awaited:
+            awaited[index].set()
+        await wait_for(over, entries[index].lasts_s)
 
     async def run_entry(index: int, entry: Entry) -> None:
         await wait_for(over, entry.at_s)
@@ -384,12 +399,12 @@ async def keep_schedule(
             if entry in unresolved:
                 unresolved.remove(entry)
             try:
-                await inject(
-                    cluster, entry, lambda: wait_for(over, entry.lasts_s), may_miss=may_miss
-                )
+                await inject(cluster, entry, lambda: while_active(index), may_miss=may_miss)
             except MissedFaultError as error:
                 misses[index] = str(error)  # the block continues, and may have its own error
         healed[index].set()
+        if index in awaited:
+            awaited[index].set()
 
     with single_error(), cluster._journal.block("schedule"):
         async with asyncio.TaskGroup() as group:
@@ -397,6 +412,8 @@ async def keep_schedule(
                 group.create_task(run_entry(index, entry), name=f"schedule.{entry.kind}")
             try:
                 await asyncio.sleep(0)  # the tasks set their timers before the block begins
+                for has_begun in awaited.values():
+                    await has_begun.wait()
                 yield
             finally:
                 over.set()

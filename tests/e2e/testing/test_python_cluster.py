@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import gc
 import io
+import subprocess
+import sys
 import warnings
 from typing import TYPE_CHECKING, Any
 
@@ -245,6 +247,14 @@ async def test_third_party_clients_are_preconfigured_for_the_cluster(running: Cl
     async with await running.api_client() as official:
         nodes = await CoreV1Api(official).list_node()
         assert {node.metadata.name for node in nodes.items} == {"node-0", "node-1"}
+
+
+async def test_a_schedule_begins_with_its_fault_at_0_s_in_effect(running: Cluster) -> None:
+    command = [sys.executable, "-m", "podwire", "status", "--name", running.name]
+    async with running.schedule([{"cut": ["node-0", "node-1"]}], may_miss=True):
+        # This blocks the event loop, which so cannot inject the fault in the meantime.
+        status = subprocess.check_output(command, text=True)  # noqa: ASYNC221
+    assert "node-0 ↔ node-1 is cut" in status
 
 
 async def test_usage_errors_are_reported(running: Cluster) -> None:

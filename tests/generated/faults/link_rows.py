@@ -6,7 +6,6 @@ import asyncio
 import contextlib
 from typing import TYPE_CHECKING, Any, Final
 
-from podwire.testing.schedule import read_timetable
 from tests.generated.faults.link_measurement import INTERVAL_S, Measurement
 from tests.generated.faults.link_scene import POD_PORT, link_scene
 from tests.generated.faults.placements import DEVICES, IN_NAMESPACE, PLACEMENTS, SIDES
@@ -69,14 +68,15 @@ def cut(run: Measurement) -> Injection:
 
 
 def partial_cut(run: Measurement) -> Injection:
-    """Only a schedule and the command line have a cut with a loss.
-
-    A schedule's block does not wait for its faults, so this injects the entry by itself.
-    """
+    """Only a schedule and the command line have a cut with a loss."""
     sides, options = _sides(run)
-    (entry,) = read_timetable([{"cut": sides, "loss": PERCENT, **options}])
-    inject = getattr(run.scene.cluster, entry.kind.name)
-    return inject(*entry.places, **entry.options), Effect(loss=PERCENT)
+
+    @contextlib.asynccontextmanager
+    async def scheduled() -> AsyncIterator[None]:
+        async with run.scene.cluster.schedule([{"cut": sides, "loss": PERCENT, **options}]):
+            yield
+
+    return scheduled(), Effect(loss=PERCENT)
 
 
 def impair(
