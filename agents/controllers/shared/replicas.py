@@ -11,6 +11,8 @@ from podwire.agents.controllers.shared.core.numbers import replicas_of
 from podwire.agents.controllers.shared.core.replicas import (
     BURST_REPLICAS,
     Replica,
+    ReplicaFailure,
+    ReplicaSetPlan,
     plan_replicas,
     replicaset_status,
 )
@@ -69,20 +71,19 @@ class ReplicaLoop:
     async def _sync(self, rs: Object, selector: Selector) -> float | None:
         settled = self._pods.settled(rs)
         mine = await self._pods.claim(rs, selector)
-        failure: ApiError | None = None
-        note = ""
         if settled and not is_deleting(rs):
+            plan = plan_replicas(replicas_of(rs), mine, self._related(rs))
             try:
-                await self._manage(rs, mine)
+                await self._apply(rs, plan)
             except ApiError as error:
-                failure = error
-                note = f"FailedCreate: {error}"
-        again_s = await self.write_status(rs, mine, note)
-        if failure is not None:
-            raise failure
-        return again_s
+                reason = "FailedCreate" if plan.create else "FailedDelete"
+                await self.write_status(rs, mine, ReplicaFailure(reason, str(error)))
+                raise
+        return await self.write_status(rs, mine, None)
 
-    async def write_status(self, rs: Object, pods: list[Object], failure: str) -> float | None:
+    async def write_status(
+        self, rs: Object, pods: list[Object], failure: ReplicaFailure | None
+    ) -> float | None:
         """Update the status, and return when it will change without an event."""
         seen = self._seen.setdefault(key_of(rs), SeenVersions())
         status, again_s = replicaset_status(rs, pods, failure, self._context.now(), seen)
@@ -91,8 +92,7 @@ class ReplicaLoop:
             await self._context.do(Patch.status(self._resource, rs, replacing(known, status)))
         return again_s
 
-    async def _manage(self, rs: Object, pods: list[Object]) -> None:
-        plan = plan_replicas(replicas_of(rs), pods, self._related(rs))
+    async def _apply(self, rs: Object, plan: ReplicaSetPlan) -> None:
         if plan.create:
             template = rs["spec"].get("template") or {}
             new = [

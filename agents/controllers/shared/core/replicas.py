@@ -45,6 +45,14 @@ class Replica(NamedTuple):
     is_ready: bool
 
 
+class ReplicaFailure(NamedTuple):
+    """Why the API server rejected a change to the pods."""
+
+    # FailedCreate or FailedDelete.
+    reason: str
+    message: str
+
+
 def plan_replicas(
     wanted: int, pods: Iterable[Object], related: Iterable[Object] = ()
 ) -> ReplicaSetPlan:
@@ -67,14 +75,13 @@ def plan_replicas(
 def replicaset_status(
     rs: Mapping[str, Any],
     pods: Iterable[Object],
-    failure: str,
+    failure: ReplicaFailure | None,
     now: float,
     seen: SeenVersions[Replica] | None = None,
 ) -> tuple[Object, float | None]:
-    """The status, and when it will change without an event (minReadySeconds).
+    """Return the status, and when it will change without an event (minReadySeconds).
 
-    ``failure`` is the reason and message of a failed creation or deletion, ``reason: message``,
-    empty if all went well.  With ``seen``, only changed pods are examined.
+    With ``seen``, only changed pods are examined.
     """
     template_labels = (rs["spec"].get("template") or {}).get("metadata", {}).get("labels") or {}
     min_ready_s = int(rs["spec"].get("minReadySeconds") or 0)
@@ -103,15 +110,14 @@ def replicaset_status(
     return status, soonest(*waits)
 
 
-def _failure_condition(rs: Mapping[str, Any], failure: str, now: float) -> Object:
-    reason, _, message = failure.partition(": ")
+def _failure_condition(rs: Mapping[str, Any], failure: ReplicaFailure, now: float) -> Object:
     known = condition_of(rs, "ReplicaFailure")
-    if known is not None and known.get("reason") == reason:
+    if known is not None and known.get("reason") == failure.reason:
         return dict(known)
     return {
         "type": "ReplicaFailure",
         "status": "True",
         "lastTransitionTime": format_time(now),
-        "reason": reason,
-        "message": message,
+        "reason": failure.reason,
+        "message": failure.message,
     }

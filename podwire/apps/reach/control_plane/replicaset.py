@@ -9,6 +9,7 @@ from podwire.emulator.kube.apimachinery.objects import condition_of
 from podwire.emulator.kube.client.resource import REPLICASETS
 
 if TYPE_CHECKING:
+    from podwire.agents.controllers.shared.core.replicas import ReplicaFailure
     from podwire.emulator.kube.apimachinery.objects import Object
 
 
@@ -18,7 +19,9 @@ def has_failed(obj: Object) -> bool:
 
 
 class _QuietReplicaLoop(ReplicaLoop):
-    async def write_status(self, rs: Object, pods: list[Object], failure: str) -> float | None:
+    async def write_status(
+        self, rs: Object, pods: list[Object], failure: ReplicaFailure | None
+    ) -> float | None:
         """Write the status only to report a failure, or its end."""
         if failure or has_failed(rs):
             return await super().write_status(rs, pods, failure)

@@ -166,7 +166,7 @@ def test_a_replica_set_does_not_examine_its_unchanged_pods_again() -> None:
 
     def reconcile() -> None:
         mine = claim(rs, REPLICASETS, wanted, pods, PODS, standings).mine
-        ready.append(replicaset_status(rs, mine, "", 0.0, replicas)[0].get("readyReplicas", 0))
+        ready.append(replicaset_status(rs, mine, None, 0.0, replicas)[0].get("readyReplicas", 0))
 
     first = executed_lines(reconcile)
     pods[3] = pods[3] | {"status": {"conditions": [{"type": "Ready", "status": "True"}]}}

@@ -239,9 +239,15 @@ def test_the_status_of_a_replica_set_counts_active_pods_and_omits_zeros() -> Non
         pod(labels=WEB, deleting=True),
     ]
     counts = {"replicas": 4, "fullyLabeledReplicas": 2, "readyReplicas": 3, "availableReplicas": 1}
-    assert replicaset_status(replica_set, pods, "", NOW) == (counts | {"observedGeneration": 3}, 1)
-    assert replicaset_status(obj(), [], "", NOW) == ({"replicas": 0, "observedGeneration": 0}, None)
-    assert replicaset_status(obj(), [pod(since=0)], "", NOW)[0]["availableReplicas"] == 1
+    assert replicaset_status(replica_set, pods, None, NOW) == (
+        counts | {"observedGeneration": 3},
+        1,
+    )
+    assert replicaset_status(obj(), [], None, NOW) == (
+        {"replicas": 0, "observedGeneration": 0},
+        None,
+    )
+    assert replicaset_status(obj(), [pod(since=0)], None, NOW)[0]["availableReplicas"] == 1
 
 
 def revision(number: int) -> Object:

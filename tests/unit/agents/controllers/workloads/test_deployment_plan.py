@@ -19,7 +19,11 @@ from podwire.agents.controllers.deployment.core.rollout import (
 )
 from podwire.agents.controllers.deployment.core.status import deployment_status, resume_or_pause
 from podwire.agents.controllers.shared.core.actions import Create, Delete, Emit, Patch
-from podwire.agents.controllers.shared.core.replicas import plan_replicas, replicaset_status
+from podwire.agents.controllers.shared.core.replicas import (
+    ReplicaFailure,
+    plan_replicas,
+    replicaset_status,
+)
 from podwire.agents.controllers.shared.core.template import fnv32a, safe_encode, template_hash
 from podwire.emulator.base.eras import ERAS
 from podwire.emulator.kube.apimachinery.patch import mergepatch
@@ -265,7 +269,7 @@ def test_a_ready_pod_is_available_only_after_min_ready_seconds() -> None:
         "spec": {"minReadySeconds": 30, "template": {"metadata": {"labels": {"app": "web"}}}},
     }
     pods = [replica("old", since=ago(100)), replica("new", since=ago(10))]
-    status, again_s = replicaset_status(rs, pods, "", NOW)
+    status, again_s = replicaset_status(rs, pods, None, NOW)
     assert status == {
         "replicas": 2,
         "fullyLabeledReplicas": 2,
@@ -289,15 +293,15 @@ def test_only_pods_that_still_run_share_a_node() -> None:
 
 def test_a_failure_keeps_its_time_until_the_reason_changes() -> None:
     rs: Object = {"metadata": {}, "spec": {}}
-    status, _ = replicaset_status(rs, [], "FailedCreate: no room", NOW)
+    status, _ = replicaset_status(rs, [], ReplicaFailure("FailedCreate", "no room"), NOW)
     (condition,) = status["conditions"]
     assert (condition["reason"], condition["message"]) == ("FailedCreate", "no room")
     rs["status"] = status
-    again, _ = replicaset_status(rs, [], "FailedCreate: still no room", NOW + 60)
+    again, _ = replicaset_status(rs, [], ReplicaFailure("FailedCreate", "still no room"), NOW + 60)
     assert again["conditions"] == [condition]
-    other, _ = replicaset_status(rs, [], "FailedDelete: no", NOW + 60)
+    other, _ = replicaset_status(rs, [], ReplicaFailure("FailedDelete", "no"), NOW + 60)
     assert other["conditions"][0]["lastTransitionTime"] == format_time(NOW + 60)
-    well, _ = replicaset_status(rs, [], "", NOW + 60)
+    well, _ = replicaset_status(rs, [], None, NOW + 60)
     assert "conditions" not in well
 
 
