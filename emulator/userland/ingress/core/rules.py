@@ -191,7 +191,7 @@ def read_hosts(
             add("", "/", "Prefix", spec["defaultBackend"])
         for each in spec.get("tls") or ():
             secret = f"{namespace}/{each.get('secretName') or ''}"
-            for host in each.get("hosts") or [rule.get("host") or "" for rule in spec["rules"]]:
+            for host in each.get("hosts") or [rule.get("host") for rule in items(spec, "rules")]:
                 secrets.setdefault(host or ANY_HOST, secret)
     for name, rule in aliases.items():
         rules.setdefault(name, {(rule.path, rule.kind): rule})

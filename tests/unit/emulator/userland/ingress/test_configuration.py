@@ -173,6 +173,14 @@ def test_hosts_without_a_certificate_have_the_fake_one() -> None:
     assert FAKE_CERTIFICATE in configuration([host], {})
 
 
+def test_tls_without_hosts_or_rules_leaves_the_default_backend() -> None:
+    secured = ingress()
+    backend = {"service": {"name": "web", "port": {"name": "http"}}}
+    secured["spec"] = {"defaultBackend": backend, "tls": [{"secretName": "a"}]}
+    (host,) = read_hosts([secured], known())
+    assert [rule.path for rule in host.rules] == ["/"]
+
+
 @pytest.mark.parametrize("port", [None, -1, 0, 1, 65535, 65536, 70000])
 def test_a_slice_with_a_port_out_of_range_is_skipped(port: int | None) -> None:
     objects, labels = known(), {"kubernetes.io/service-name": "web"}
