@@ -274,8 +274,9 @@ def resource_value(
 
 
 def text_data(obj: Mapping[str, Any], kind: str) -> dict[str, str]:
-    """The keys of a ConfigMap or Secret as text."""
-    return {key: value.decode("utf-8", "replace") for key, value in byte_data(obj, kind).items()}
+    """Return the keys of a Secret or ConfigMap as text; ``binaryData`` is only for volumes."""
+    data = byte_data({"data": obj.get("data")}, kind)
+    return {key: value.decode("utf-8", "replace") for key, value in data.items()}
 
 
 def byte_data(obj: Mapping[str, Any], kind: str) -> dict[str, bytes]:

@@ -22,6 +22,7 @@ from tests.support.cluster.kubelet_values import CONFIG, container, container_sp
 
 STORED = {
     ("configmap", "settings"): {"data": {"color": "red", "1st": "x"}},
+    ("configmap", "logo"): {"data": {"size": "2"}, "binaryData": {"image": "AP8="}},
     ("secret", "login"): {"data": {"user": "YWRh"}},
 }
 DEFAULTS = {"HOSTNAME": "host", "HOME": "/root"}
@@ -199,6 +200,13 @@ def test_only_secrets_and_binary_data_are_base64() -> None:
     assert byte_data(config_map, "configmap") == {"text": b"YWRh", "bytes": b"\x00\xff"}
     assert byte_data({"data": {"text": "YWRh"}}, "secret") == {"text": b"ada"}
     assert byte_data({}, "secret") == byte_data({}, "configmap") == {}
+
+
+def test_binary_data_becomes_no_variable() -> None:
+    env = environment(envFrom=[{"configMapRef": {"name": "logo"}}])
+    assert (env["size"], env.get("image")) == ("2", None)
+    with pytest.raises(ContainerConfigError, match="couldn't find key image in ConfigMap"):
+        from_source(configMapKeyRef={"name": "logo", "key": "image"})
 
 
 def test_a_sub_path_stays_inside_its_volume() -> None:
