@@ -140,7 +140,7 @@ def _renamed(name: str, source: Path, *, internal: bool) -> Document:
         import asyncio
 
         status = asyncio.run(fetch_status(name))
-        cluster["cluster"]["server"] = f"https://{status['controlplane']['ip']}:{API_PORT}"
+        cluster["cluster"]["server"] = status["controlplane"]["emulated_server"]
     elif server := _published_server(source.parent):
         cluster["cluster"]["server"] = server
     return document

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import ssl
 import subprocess
 import sys
 import urllib.request
@@ -157,6 +158,28 @@ def _page(opener: urllib.request.OpenerDirector, url: str) -> bytes:
             return found
     except OSError:
         return b""
+
+
+@pytest.mark.parametrize("port", [0, 18474])
+def test_both_kubeconfigs_reach_the_server_if_all_share_127_0_0_1(port: int, home: Path) -> None:
+    podwire = Podwire(home, f"p{os.getpid()}", builtin_kubectl=True)
+    podwire.env |= {"PODWIRE_UNDERLAY": "shared", "KUBECONFIG": str(home / "config")}
+    config = {"kind": "Cluster", "apiVersion": "kind.x-k8s.io/v1alpha4"}
+    file = home / "kind.yaml"
+    file.write_text(yaml.safe_dump(config | {"networking": {"apiServerPort": port}}))
+
+    def server(*options: str) -> str:
+        done = podwire.subcommand("kind", "get", "kubeconfig", "--name", podwire.name, *options)
+        return yaml.safe_load(done.out)["clusters"][0]["cluster"]["server"]
+
+    podwire.subcommand("kind", "create", "cluster", "--name", podwire.name, "--config", str(file))
+    try:
+        host, _, host_port = server().removeprefix("https://").partition(":")
+        assert ssl.get_server_certificate((host, int(host_port)), timeout=30)
+        node = f"{podwire.name}-control-plane"
+        assert podwire.node(node, "curl", "-sk", f"{server('--internal')}/livez").out == "ok"
+    finally:
+        podwire.podwire("down")
 
 
 def test_an_unsupported_kind_setting_is_rejected_with_the_reason(home: Path) -> None:

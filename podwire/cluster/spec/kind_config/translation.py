@@ -234,6 +234,8 @@ class Translation:
                 return
             port = self._free_port(address, "tcp")
         if port not in ANY_PORT:
+            # With PODWIRE_UNDERLAY=shared, the server would otherwise listen on its host port.
+            self._file["controlPlane"]["port"] = API_PORT
             node["ports"] = [*node.get("ports", ()), f"{address or _LOOPBACK}:{port}:{API_PORT}"]
 
     def _note_the_rest(self, config: Object) -> None:
