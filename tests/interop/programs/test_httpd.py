@@ -77,6 +77,7 @@ Redirect /old /new
 Redirect permanent /gone http://other.example/x
 Redirect gone /never
 RedirectMatch "^/r/(.*)$" "/sub/$1"
+RedirectMatch 404 "^/sub/[.]git"
 AddType text/csv .csv
 Header always set X-Always yes
 ErrorDocument 410 "it is gone"
@@ -118,6 +119,7 @@ REQUESTS = (
     *("GET /other/", "GET /more/data.csv", "GET /more", "GET /csv/data", "GET /csv/none"),
     *("GET /old", "GET /old/a?b=c", "GET /older", "GET /gone/y", "GET /never", "GET /r/a.txt"),
     *(
+        "GET /sub/.git/config",
         "GET /../x",
         "GET /%2e%2e/x",
         "GET /sub%2fa.txt",

@@ -114,10 +114,17 @@ class _Reader:
             return first & 0x3F, True
         return self.number(">Q" if first == 0x81 else ">I"), False
 
+    def integer(self) -> int:
+        """Read a number that is encoded like a length, but counts nothing in the file."""
+        value, encoded = self._head()
+        if encoded:
+            raise WireError("invalid length in an RDB file")
+        return value
+
     def length(self) -> int:
-        size, encoded = self._head()
+        size = self.integer()
         # Every element takes a byte or more.
-        if encoded or size > len(self._data):
+        if size > len(self._data):
             raise WireError("invalid length in an RDB file")
         return size
 
@@ -243,7 +250,7 @@ def _skip(reader: _Reader, kind: int) -> None:
     if kind == _FREQUENCY:
         reader.take(1)
     elif kind == _IDLE:
-        reader.length()
+        reader.integer()
     elif kind == _SIZES:
         reader.length(), reader.length()
     else:

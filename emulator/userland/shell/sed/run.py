@@ -245,8 +245,11 @@ class Editor:
 
     def _save(self, name: str) -> None:
         """Write the pattern space to a file, which the first time becomes empty."""
-        if name in ("/dev/stdout", "/dev/stderr"):
-            (self._print if name == "/dev/stdout" else self._ctx.err)(f"{self._pattern}")
+        if name == "/dev/stdout":
+            self._print(self._pattern)
+            return
+        if name == "/dev/stderr":
+            self._ctx.err(f"{self._pattern}\n")
             return
         data = f"{self._pattern}\n".encode("utf-8", "surrogateescape")
         self._ctx.files.write(self._ctx.path(name), data, append=name in self._written)

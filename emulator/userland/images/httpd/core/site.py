@@ -232,11 +232,13 @@ class HttpdSite:
                 word, *args_left = args
                 status = int(word) if word.isdigit() else _REDIRECTIONS[word.lower()]
                 args = tuple(args_left)
+            # A status such as 410 has no target.
+            target = args[1] if len(args) > 1 else ""
             if name == "redirectmatch":
                 match = self._config.compiler(args[0], re.NOFLAG).search(path)
-                to = match and match.expand(re.sub(r"\$(\d)", r"\\\1", args[1]))
+                to = match and match.expand(re.sub(r"\$(\d)", r"\\\1", target))
             else:
-                to = _mapped(path, (args[0], args[1] if len(args) > 1 else ""))
+                to = _mapped(path, (args[0], target))
             if to is None:
                 continue
             if not 300 <= status < 400:

@@ -175,7 +175,7 @@ def _compare(ctx: ShellContext, left: str, operator: str, right: str) -> bool:
 def _compare_files(ctx: ShellContext, left: str, operator: str, right: str) -> bool:
     one, two = ctx.path(left), ctx.path(right)
     if operator == "-ef":
-        return posixpath.normpath(one) == posixpath.normpath(two)
+        return ctx.files.exists(one) and posixpath.normpath(one) == posixpath.normpath(two)
     if operator == "-ot":
         one, two = two, one
     if not ctx.files.exists(one):

@@ -104,6 +104,12 @@ def test_a_damaged_file_is_a_wire_error(data: bytes) -> None:
         load(b"REDIS0011" + data)
 
 
+def test_an_idle_time_may_exceed_the_size_of_the_file() -> None:
+    idle_for_an_hour = b"\xf8\x4e\x10"
+    (db,) = load(b"REDIS0011" + idle_for_an_hour + b"\x00\x01k\x01v\xff" + bytes(8))
+    assert db.values == {b"k": b"v"}
+
+
 def test_compressed_text_may_repeat_itself() -> None:
     assert unpack_lzf(b"\x00a\xe0\x05\x00", 15) == b"a" * 15
     with pytest.raises(WireError):
