@@ -10,6 +10,7 @@ import pytest
 
 from podwire.emulator.base.installation import IMPORT_ROOT, python_command
 from tests.support.other_packages import write_metadata
+from tests.support.paths import ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -76,3 +77,10 @@ def test_attached_tests_do_not_need_pythons_secrets_module() -> None:
 
 def test_a_cluster_does_not_need_pythons_secrets_module() -> None:
     subprocess.run([sys.executable, "-c", "import podwire; podwire.Cluster()"], check=True)
+
+
+@pytest.mark.parametrize("name", ["emulator", "agents", "etcd"])
+def test_a_clone_has_no_second_copy_of_a_package(name: str) -> None:
+    command = [sys.executable, "-c", f"import {name}"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
+    assert f"ImportError: import this package as podwire.{name}" in done.stderr
