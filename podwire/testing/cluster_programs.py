@@ -158,6 +158,8 @@ class ClusterPrograms(ClusterObjects):
     ) -> History:
         """Return a new ``History``, which records the operations of clients and finds lost writes.
 
+        Enclose each operation in its ``write`` or ``read``, and end with ``assert_no_lost_writes``.
+
         ``failed`` lists the exceptions that prove that an operation had no effect, and ``unknown``
         those that leave its outcome open, such as timeouts.  Both are suppressed, and the more
         specific class decides.  Other exceptions count as unknown, but propagate.  ``Exception``

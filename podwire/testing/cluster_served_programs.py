@@ -95,11 +95,11 @@ class ClusterServedPrograms(ClusterPrograms):
         ``port``.  If you name it with a string such as ``"shop.main:app"``, each container imports
         its own copy of your modules and of the libraries in ``separate``.  An object shares its
         modules instead, and needs ``shared=True`` if its replicas or restarts change their
-        variables.
+        variables.  An aiohttp application object runs in only one pod; for more, pass its factory.
 
         With ``image``, such as ``"shop"`` or ``"shop:v2"``, the code runs in that image's
-        containers, which ``container`` and ``namespace`` narrow down.  Your own manifests supply
-        everything else.
+        containers: in all namespaces, unless you pass ``namespace`` or ``container``.  Your own
+        manifests supply everything else.
 
         Otherwise, the pod and its Service are called ``name``, and the block starts when all nodes
         can reach ``port``.  The Service is created unless it exists.  With ``replicas``, the pods
