@@ -119,7 +119,6 @@ class FlannelConfig:
     ttl_s: int = LEASE_S
     renew_margin_s: int = 3600
     ip_masq: bool = True
-    forward_rules: bool = True
     rules_resync_s: float = 5.0
     behavior: FlannelBehavior = MODERN.flannel
     # (0, 0): the kernel's default.  A node sets the range of its real sockets.
@@ -367,9 +366,7 @@ class _Flanneld:
         wanted = []
         if self._config.ip_masq:
             wanted.append(masquerade_rules(network, subnet, self._config.behavior))
-        if self._config.forward_rules:
-            wanted.append(forward_rules(network))
-        return wanted
+        return [*wanted, forward_rules(network)]
 
     async def _resync_loop(self) -> None:
         """Repair rules and routes; does nothing if they are unchanged."""

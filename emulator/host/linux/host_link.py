@@ -74,8 +74,6 @@ class HostLink(LocalDelivery):
         self._loop = loop
         self._ethernet = ethernet_header(mac)
         self._on_closed = on_closed
-        # Frames the real kernel did not take.
-        self.lost = 0
         # By connection: gets a segment's sequence and ACK numbers, and returns its replacement.
         self.intercepted: dict[tuple[int, int, int, int], Callable[[int, int], bytes]] = {}
         # None while there are none, which is cheap to check for each packet.
@@ -182,7 +180,6 @@ class HostLink(LocalDelivery):
         try:
             os.writev(self._descriptor, write_frame(data, gso_size, self._ethernet))
         except OSError as error:
-            self.lost += 1
             return Drop(DropReason.QUEUE_FULL, f"the real namespace: {error.strerror}")
         return None
 

@@ -5,7 +5,6 @@ from __future__ import annotations
 from http import HTTPStatus
 from typing import TYPE_CHECKING
 
-from podwire.emulator.base.errors import UsageError
 from podwire.emulator.kube.apimachinery.objects import parse_json
 from podwire.emulator.kube.changes.protocol import RUNS_PATH
 from podwire.emulator.kube.changes.runs import Record
@@ -18,10 +17,6 @@ if TYPE_CHECKING:
 async def read_records(api: RestClient) -> list[Record]:
     """Return the records of all runs; raises PodwireError."""
     response = await api.raw("GET", RUNS_PATH)
-    if response.status == HTTPStatus.NOT_FOUND:
-        raise UsageError(
-            "the control plane runs an earlier version of Podwire; restart the cluster"
-        )
     if response.status != HTTPStatus.OK:
         raise status_error(response.status, response.body, response.headers)
     return [Record(**each) for each in parse_json(response.body)["records"]]

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.base.control_frames import OtherVersionError
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.control.node import NodeClient
-from podwire.emulator.host.control.program_annotations import OUTSIDE_PROGRAM
 
 if TYPE_CHECKING:
     from collections.abc import AsyncGenerator, Awaitable, Callable
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
     )
     from podwire.emulator.host.control.transport import Connector
 
-__all__ = ["OUTSIDE_PROGRAM", "ContainerFollower"]
 
 # How often to try to reach a node that is down.
 RETRY_S: Final = 0.1

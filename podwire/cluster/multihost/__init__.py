@@ -7,7 +7,7 @@ supervisor.
 - ``core/`` has the ``Roster`` of machines and their nodes, and the admission that assigns names and
   addresses, without I/O.
 - ``link/`` carries datagrams, streams and notes over one TLS 1.3 connection.  In its join
-  handshake, machines compare the number in ``protocol.py``.  Machines have a separate CA.  The
+  handshake, machines compare their versions of Podwire.  Machines have a separate CA.  The
   framing is Podwire's, because HTTP/2 has no frame that may be dropped, and only its client opens
   streams.
 - ``interconnect/`` is the component that users know as ``gateway``.  It has the stand-ins, which

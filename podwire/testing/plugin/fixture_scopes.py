@@ -22,7 +22,6 @@ if TYPE_CHECKING:
 # The fixtures in which pytest-asyncio keeps an event loop or its factory end like this.
 SHARED_LOOPS: Final = (
     "_scoped_runner",
-    "event_loop>",
     "_session_event_loop",
     "_asyncio_loop_factory",
 )

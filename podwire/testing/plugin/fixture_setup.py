@@ -39,8 +39,6 @@ def setting_up(definition: Any, request: pytest.FixtureRequest) -> Generator[Non
             stack.enter_context(recording(definition))
         stack.enter_context(_attributed_to(definition, request))
         yield
-    if definition.argname == "event_loop" and uses_cluster(request.node):
-        request.addfinalizer(functools.partial(_drain_loop, definition.cached_result))
 
 
 @contextlib.contextmanager
@@ -77,14 +75,3 @@ def _finalize(item: pytest.Item, finalizer: Callable[[], object]) -> None:
     except Exception, pytest.fail.Exception:
         describe_clusters(state_of(item))
         raise
-
-
-def _drain_loop(result: Any) -> None:
-    """End a loop's tasks and connections, which pytest-asyncio before 1.0 can leave open."""
-    import asyncio
-
-    loop = result and result[0]
-    if isinstance(loop, asyncio.AbstractEventLoop) and not loop.is_closed():
-        if tasks := [task for task in asyncio.all_tasks(loop) if task.cancel()]:
-            loop.run_until_complete(asyncio.wait(tasks))
-        loop.run_until_complete(loop.shutdown_asyncgens())

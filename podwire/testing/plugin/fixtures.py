@@ -127,7 +127,7 @@ def _is_async(function: object) -> bool:
 
 
 def _unwrapped(function: Any) -> Any:
-    """Remove the synchronous wrapper that pytest-asyncio before 1.0 adds during collection."""
+    """Remove the synchronous wrapper that pytest-asyncio 1.0 adds during collection."""
     if getattr(function, "_force_asyncio_fixture", False):
         return inspect.unwrap(function, stop=_is_async)
     return function

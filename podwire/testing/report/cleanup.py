@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import TYPE_CHECKING, Final
 
-from podwire.cluster.client.container_watch import OUTSIDE_PROGRAM
 from podwire.diagnosis.core import causes
 from podwire.diagnosis.core.model.finding import FindingKind, Subject
+from podwire.emulator.host.control.program_annotations import OUTSIDE_PROGRAM
 from podwire.emulator.kube.apimachinery.labels import service_selects
 from podwire.emulator.kube.apimachinery.objects import dig, name_of, namespace_of
 from podwire.emulator.kube.client.meta import key_of, labels_of, uid_of

@@ -101,7 +101,7 @@ def _first_failure(
     """Run neighbors; return the failure to report, if any, and how many of them passed."""
     passed = 0
     other_failure = None
-    results = workers.results(_runs(nearby, limit_s, replay), replacement=with_teardown)
+    results = workers.results(_runs(nearby, limit_s), replacement=with_teardown)
     with contextlib.closing(results):
         for neighbor, (run, outcome) in zip(nearby, results, strict=True):
             found = Reproduction(run, outcome, neighbor.differences)
@@ -130,7 +130,7 @@ def _scopes(outcome: Outcome, is_guessed: bool) -> Sequence[Scope]:
     return [scope._replace(is_guessed=is_guessed) for scope in outcome.scopes]
 
 
-def _runs(nearby: Iterable[Neighbor], limit_s: int, replay: Replay) -> Iterable[Run]:
+def _runs(nearby: Iterable[Neighbor], limit_s: int) -> Iterable[Run]:
     for neighbor in nearby:
         choice = Choice(neighbor.seed, neighbor.jitter_us, neighbor.steps)
         run = Run(choice, limit_s, setup_seed=neighbor.setup_seed, skips_teardown=True)

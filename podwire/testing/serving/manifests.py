@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Final
 
-from podwire.cluster.client.container_watch import OUTSIDE_PROGRAM
 from podwire.cluster.client.program_pods import program_pod, service_for
 from podwire.emulator.base.errors import UsageError
+from podwire.emulator.host.control.program_annotations import OUTSIDE_PROGRAM
 from podwire.emulator.kube.client.resource import DEPLOYMENTS, PODS, STATEFULSETS
 
 if TYPE_CHECKING:

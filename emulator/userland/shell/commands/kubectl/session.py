@@ -95,7 +95,7 @@ class Session:
             return kubeconfig.for_run(config, ctx.env)
         if self.host is not None:  # whatever listens on the default address is not the cluster
             raise UsageError(f"{', '.join(names)}: no such file or directory")
-        return kubeconfig.of_pod(ctx.env, ctx.files.read) or kubeconfig.without_any(names)
+        return kubeconfig.of_pod(ctx.env, ctx.files.read) or kubeconfig.without_any()
 
     @property
     def client(self) -> RestClient:

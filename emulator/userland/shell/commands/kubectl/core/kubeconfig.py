@@ -15,7 +15,7 @@ from podwire.emulator.kube.client.config import KubeConfig
 from podwire.emulator.net.addr import join_host_port
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping, Sequence
+    from collections.abc import Callable, Mapping
 
     Read = Callable[[str], bytes]
 
@@ -121,6 +121,6 @@ def of_pod(env: Mapping[str, str], read_file: Read) -> KubeConfig | None:
     )
 
 
-def without_any(names: Sequence[str]) -> KubeConfig:
+def without_any() -> KubeConfig:
     """What kubectl asks where it has no configuration."""
     return KubeConfig("http://localhost:8080")
