@@ -42,13 +42,17 @@ class Console(Display):
         submit: Callable[[Kind, str], None],
         complete: Callable[[str], Completion],
     ) -> None:
-        """``prompt`` returns that of the terminal; ``submit`` passes an input to the cluster."""
+        """``prompt`` returns the terminal's prompt, or None while no program reads a line.
+
+        ``submit`` passes an input to the cluster.
+        """
         self._complete_word = complete
         # Whether the last key was a Tab that could not complete its word.
         self._is_ambiguous = False
         self._prompt = prompt
         self._submit_input = submit
         self._editor = LineEditor()
+        # The keys that were typed ahead, and the output since the last newline, such as a prompt.
         self._keys = self._last_line = ""
         self._pending: collections.deque[str] = collections.deque()
         self._pending_chars = 0

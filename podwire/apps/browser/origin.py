@@ -1,6 +1,8 @@
 """Describes the cluster that a session begins with, and the software that runs it.
 
 A session of 0.7.0 or earlier keeps the settings that it had, so that its commands still work.
+It lacks ``is_enforcing``, and so has no checks of file permissions, no ``networkPolicies`` added to
+its network, and no RBAC in built-in lessons.
 """
 
 from __future__ import annotations

@@ -94,6 +94,7 @@ class Run:
         # The shells by their terminal, and the check, skip and capture in progress by their kind.
         self._tasks: dict[int | Kind, asyncio.Task[None]] = {}
         self._editor_lock = asyncio.Lock()
+        # The result of the latest editor: the saved text, or None if the user cancels.
         self._edited: asyncio.Future[str | None] | None = None
         with checking_permissions(log.origin.is_enforcing):
             self._main = pacer.loop.create_task(self._run(), name="run")
@@ -117,7 +118,7 @@ class Run:
         return Kind.CAPTURE in self._tasks
 
     def submit(self, entry: Input, respond: Respond | None = None) -> None:
-        """Apply an input as soon as possible.  ``respond`` gets the response to one of the map."""
+        """Apply an input as soon as possible; ``respond`` gets the response to a map request."""
         assert self.elapsed_ms is not None, "the cluster is not ready"
         at_ms = max(self.elapsed_ms + 1, self._scheduled_ms)
         if self._loop_time(at_ms) <= self._pacer.present_s:  # by a rounding error

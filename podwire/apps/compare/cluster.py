@@ -77,7 +77,7 @@ class MeasuredCluster:
     poll_s: ClassVar[float] = 0.02
     # More would take too much CPU time from the nodes.
     max_echoes_per_s: ClassVar[float] = 200
-    # Of a link without impairments.  Processes have no fixed one.
+    # The latency of a link without impairments; it is fixed only in virtual time.
     base_latency_s: ClassVar[float] = 0.0
 
     def __init__(self, variant: Variant, layout: Layout, seed: int) -> None:
@@ -250,7 +250,7 @@ class MeasuredCluster:
     # Measurements
 
     async def ping(self, source: Pod, ip: str, timeout_s: float) -> bool:
-        """Return whether a ping is answered in time; without an address, the node sends it."""
+        """Return whether a ping is answered in time; without ``source.ip``, the node sends it."""
         async with self._requests:
             return await self.echo(source, ip, timeout_s) is not None
 

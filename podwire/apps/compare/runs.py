@@ -32,12 +32,12 @@ if TYPE_CHECKING:
 
 VIRTUAL_TIME: Final = "virtual time"
 PROCESSES: Final = "processes"
-# More nodes than this on one host are not themselves any more.
+# The most nodes in a run of the scenario with processes, or on racks.
 MAX_PROCESSES: Final = 100
 # A run that takes longer reports its progress.
 LONG_S: Final = 10.0
-# A single link matters as much in a larger cluster, but takes long to watch there.  What nodes send
-# for a change is lost there in what they send anyway.
+# Above this many nodes, virtual time skips two measurements.  A link failure matters as much there,
+# but takes long to watch; and the traffic of a change is lost in the idle traffic.
 MAX_SMALL: Final = 50
 
 
@@ -60,16 +60,16 @@ class Failure(NamedTuple):
     reason: str
 
 
-# What takes longer with processes is for virtual time.
+# Short waits, because real time passes.  Slower reactions are measured only in virtual time.
 PROCESSES_PACE: Final = Pace(
     change_s=20.0, death_s=12.0, break_s=10.0, idle_s=10.0, look_s=0.05, starve_s=30.0
 )
 
 
 def pace_of(nodes: int, repeats_s: float) -> Pace:
-    """How long to wait in virtual time: longer than BGP's hold time of 240 s.
+    """Return the waits for virtual time; a dead node gets longer than BGP's hold time of 240 s.
 
-    ``repeats_s`` is that of the network.
+    ``repeats_s`` is the longest interval between the network's periodic messages.
     """
     small = nodes <= MAX_SMALL
     return Pace(

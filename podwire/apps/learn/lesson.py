@@ -60,7 +60,8 @@ class Command:
     # The place in the file, such as ``setup[0]``.
     where: str
     script: str
-    # Without either or a check's probe, the script starts with kubectl and runs on the first node.
+    # Where it runs.  Without a node, a pod or a check's probe, the script starts with kubectl and
+    # runs on the first node.
     node: str = ""
     pod: str = ""
     namespace: str = "default"

@@ -25,7 +25,7 @@ _SEPARATOR: Final = re.compile(r";|&&|\s#")
 
 
 class PartialSolution(NamedTuple):
-    """The steps without some commands, and the places of those in the file."""
+    """A solution without some commands; ``omitted`` has their places in the lesson file."""
 
     steps: tuple[Step, ...]
     omitted: tuple[str, ...]

@@ -145,18 +145,20 @@ class Lab:
         # The input.
         former = self.base.of_kind("Service", "") if self.base else ()
         self.base_services = {(namespace_of(obj), name_of(obj)): obj for obj in former}
+        # Whether the input assigns pods to nodes; otherwise the real scheduler may choose others.
         self.has_placement = any(map(_names_a_node, self.blueprint.objects))
         kinds = {document.object["kind"] for document in self.inputs.documents}
         self.has_policies = any(kind.endswith("Policy") for kind in kinds)
         self.assigned_node_ports = assigned_node_ports(
             evidence.all("Service"), self.inputs.of_kind("Service")
         )
+        # Whether a mesh or a policy that is not enforced may affect any pod.
         self.has_doubts = any(end.doubt != NO_DOUBT for end in self.ends)
 
         # The address ranges of pods and Services.
         cidrs = (*self.blueprint.pod_ranges, Prefix.parse(evidence.service_cidr))
         self.ranges = union(prefix(*cidr) for cidr in cidrs)
-        # Where these share a range with machines, so may hosts outside the cluster.
+        # The part of them that no outside host can have: such hosts may be in the nodes' range.
         node_cidr = Prefix.parse(self.blueprint.cluster["nodeNetwork"]["cidr"].partition(",")[0])
         self.own_ranges = self.ranges - prefix(*node_cidr)
         next_hops = self._next_hops()

@@ -68,7 +68,7 @@ _UNEXPLAINED: Final = "not explained, because so many are closed; ask with --fro
 
 @dataclass(frozen=True)
 class Request:
-    """The arguments of one run; without ``surveys``, only the ``questions`` are answered."""
+    """The arguments of one run, as for ``reach``; ``questions`` are the flows to trace."""
 
     inputs: Sequence[ReachInput]
     base: Sequence[ReachInput] = ()
@@ -76,6 +76,7 @@ class Request:
     questions: Sequence[Question] = ()
     namespace: str = "default"
     cluster_file: str | None = None
+    # Whether to probe all pairs too; if False, the report has no connections and no findings.
     surveys: bool = True
     build: bool = False
     strict: bool = False

@@ -86,7 +86,7 @@ class Survey:
         for end in self._ends:
             if end.key:
                 self.groups[end.key].append(end)
-        # Those that Podwire added for cluster DNS.
+        # The ends of the pods that Podwire added for cluster DNS.
         self._added_pods = [end for end in lab.ends if not end.name]
         self.frontends: dict[str, list[Frontend]] = defaultdict(list)
         node_addresses = list(lab.nodes.values())

@@ -36,7 +36,7 @@ class TraceVerdict(NamedTuple):
     verdict: Verdict
     cause: str = ""
     depends_on_plugin: bool = False
-    # See ``FlowResult``.
+    # All that an unknown verdict depends on; see ``FlowResult._basis``.
     basis: frozenset[tuple[str, str]] = frozenset()
 
 
@@ -96,7 +96,7 @@ def _targets(lab: Lab, attempt: Attempt, service: Object | None) -> list[End]:
 
 
 def _ends_at(lab: Lab, addresses: set[str], *, with_hosts: bool) -> list[End]:
-    """Return the ends at some addresses; only ``with_hosts`` does a node's stand for its pods."""
+    """Return the ends at some addresses; ``with_hosts`` includes pods on the host network."""
     ends = []
     for address in sorted(filter(None, addresses)):
         for end in lab.by_address[parse_ip(address)]:

@@ -1,7 +1,8 @@
 """Extends the portable order of ``base/task_order.py`` to ``asyncio.gather``.
 
-That function takes a finished future's result immediately.  In the order of stored sessions, it
-lets other tasks run first.  No user's Python code runs in a session, so it changes for all callers.
+Python's ``gather`` takes a finished future's result immediately, but stored sessions depend on an
+order in which other tasks run first.  No user's Python code runs in a session, so ``install``
+replaces the function for all callers.
 """
 
 from __future__ import annotations

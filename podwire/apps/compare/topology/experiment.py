@@ -50,8 +50,8 @@ START_TIMEOUT_S: Final = 120.0
 START_POLL_S: Final = 1.0
 # For the traffic of the start to end.
 WARM_UP_S: Final = 10.0
-# Of a timeline.  A sample is taken just after its time, so that it includes that time's round.
 MAX_SAMPLES: Final = 600
+# A timeline's sample is taken just after its time, so that it includes that time's echoes.
 SAMPLE_OFFSET_S: Final = 0.01
 
 

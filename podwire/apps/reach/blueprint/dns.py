@@ -56,8 +56,10 @@ class Dns:
     service: Object
     domain: str
     added: Workload | None = None
+    # The input's Corefile; None if CoreDNS gets the default one.
     corefile: Corefile | None = None
-    # The labels and the port of a dump's DNS pods, if the Service misses them.
+    # The labels and the port of a dump's DNS pods, if the Service's selector or named target port
+    # does not match them.
     missed: tuple[Mapping[str, str], int] | None = None
 
     @property

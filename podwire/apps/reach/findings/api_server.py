@@ -80,6 +80,7 @@ class _Client(NamedTuple):
     is_job: bool
     cause: str = ""
     depends_on_plugin: bool = False
+    # Why the failure may be no fault; see ``Faults.add``.
     doubt: str = ""
     guess: str = ""
 

@@ -64,7 +64,8 @@ class Doubts:
         self._unscheduled = {
             workload_of(pod) for pod in lab.evidence.all("Pod") if not pod["spec"].get("nodeName")
         }
-        # A workload that a change cuts off was not meant to be without connections until now.
+        # The clients with a connection, now or earlier: a workload that a change cuts off was not
+        # meant to be isolated.
         self._sources = {source for source, _ in (*survey.table.pairs, *survey.earlier.pairs)}
 
     # Workloads

@@ -46,9 +46,11 @@ _SHARED: Final = "the setting is shared, and may be meant for another workload"
 
 
 class _Failure(NamedTuple):
-    """Why a client does not reach a target: a ``cause``, or a blocked port of ``blocked``."""
+    """Why a client does not reach a target."""
 
     cause: str = ""
+    # Without a ``cause``: the Service or workload whose port ``number`` is blocked.  Explaining
+    # that is slow, so it is done only for the client that a finding names.
     blocked: str = ""
     number: int = 0
     # Why the real cluster may allow the connection.

@@ -47,6 +47,7 @@ class _Fault(NamedTuple):
     """Why a backend gets no traffic; without a cause, it does."""
 
     cause: str = ""
+    # If False, the result is only a remark.  For ``guess``, see ``Faults.add``.
     is_certain: bool = True
     guess: str = ""
 

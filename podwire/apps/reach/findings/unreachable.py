@@ -48,6 +48,7 @@ class _Problem(NamedTuple):
     """Why no client can reach a port."""
 
     cause: str
+    # If False, the result is only a remark.  For ``guess``, see ``Faults.add``.
     is_certain: bool = True
     guess: str = ""
 
