@@ -187,6 +187,7 @@ class EtcdClient:
         return result
 
     async def _write(self, request: pb.TxnRequest) -> pb.TxnResponse:
+        """Send a transaction; with a fence, nest it in one that requires the lock."""
         fence = self._fence
         if fence is None:
             return await self._channel.call(_KV + "Txn", request, pb.TxnResponse, read=False)
@@ -201,7 +202,10 @@ class EtcdClient:
             await fence.verify()
 
     async def _put_guarded(self, request: bytes, revision: int) -> guarded.Guarded:
-        """``revision`` is what the request expects of the key that it reads on failure, else 0."""
+        """Send a conditional put; repeat it if only the fence's outdated revision made it fail.
+
+        ``revision`` is what the request expects of the key that it reads on failure, else 0.
+        """
         fence = self._fence
         while True:
             held = 0 if fence is None else fence.revision

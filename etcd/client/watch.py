@@ -107,7 +107,8 @@ class Watch:
             raise error
 
     def _discard_stale_token(self, text: str) -> bool:
-        """Whether a new token may help; for an outdated one servers before 3.5.6 say "denied"."""
+        """Discard the token if a new one may fix the error ``text``; return whether it did."""
+        # Servers before 3.5.6 report an outdated token as "permission denied".
         if self._token_renewed or not self._channel.discard_stale_token(
             self._token, INVALID_AUTH_TOKEN[1] if text.endswith(PERMISSION_DENIED[1]) else text
         ):

@@ -60,7 +60,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _find_pod(cluster: str, name: str, namespace: str) -> str:
-    """The pod that is meant by ``deploy/web`` and the like: the API server knows."""
+    """Query the API server for the pod that a name such as ``deploy/web`` selects."""
     # Imported for such names alone, as programs are to start quickly.
     import asyncio
 

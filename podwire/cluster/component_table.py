@@ -41,7 +41,7 @@ _SPANNING_MODULES: Final = {
     "hub": "podwire.cluster.multihost.hub.component",
 }
 
-# The pod networks whose code this process has, or the one that it was forked from.
+# The pod networks whose code is loaded, by this process or by the one that it was forked from.
 _ready: Final[set[str]] = set()
 
 
@@ -78,7 +78,7 @@ class ComponentTable:
         return {"etcd": self._prepare_etcd, **steps} if self._plan.embedded_etcd else steps
 
     def _begin(self) -> None:
-        """Read what earlier clusters left, before any module is imported that it helps with."""
+        """Read the code layout profile of earlier clusters, before the imports that use it."""
         if not self._plan.is_disposable:
             self._profile_file = ProfileFile(self._plan.spec.network.name)
             if len(self._plan.nodes) > FEW_NODES:

@@ -25,7 +25,7 @@ KUBERNETES_REGISTRIES: Final = (
 )
 # Docker's default environment.
 DEFAULT_ENV: Final = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"}
-# Of the images that Docker builds for several distributions.
+# The tags without a version, of the images that Docker builds for several distributions.
 DISTRIBUTIONS: Final = frozenset(
     ("latest", "", "alpine", "slim", "trixie", "bookworm", "bullseye", "buster", "stretch",
      "jessie", "wheezy")

@@ -1,4 +1,10 @@
-"""Completes the options of a separately started node with those of its control plane."""
+"""Completes the options of a separately started node with those of its control plane.
+
+A node in another terminal or container must agree with the control plane on settings such as the
+network and etcd, without the user repeating them.  So the node reads the settings that the control
+plane stores in the cluster's directory.  If the control plane is down, those are from its last run
+and may change, so the node keeps checking them, and restarts when it must.
+"""
 
 from __future__ import annotations
 
@@ -250,7 +256,8 @@ def _given_to_node(args: argparse.Namespace) -> tuple[str, SharedSettings]:
 
 
 def _differ_only_in_nodes(given: SharedSettings, plane: SharedSettings) -> bool:
-    """A new entry concerns only its node, which can use it before the control plane does."""
+    """Return whether two cluster files are equal apart from ``nodes``."""
+    # A new entry concerns only its node, which can use it before the control plane does.
     ours, theirs = ({**parse_cluster_file(each.text), "nodes": None} for each in (given, plane))
     return ours == theirs
 

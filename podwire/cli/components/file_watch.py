@@ -48,6 +48,7 @@ class WatchedFile:
         # Components may have reached the file by different paths.
         self.name = os.path.realpath(path)
         self.edit: Edit | None = None
+        # The result of the last ``_read``, and the result that ``edit`` describes.
         self._last_read: bytes | str | None = None
         self._judged: bytes | str | None = None
 

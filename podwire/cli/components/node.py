@@ -108,9 +108,9 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _underlay(plan: ClusterPlan, given: str | None) -> str | None:
-    """The node's real address; None for that of the plan, as the API server is on this host too.
+    """Return the node's host address; None selects the plan's, if the API server is on this host.
 
-    Raises UsageError if it cannot be a host's address, or there is no way to the API server.
+    Raises UsageError if it cannot be a host's address, or there is no route to the API server.
     """
     if given is None:
         try:

@@ -1,4 +1,4 @@
-"""Refuses settings that the cluster of separately started components cannot resume with."""
+"""Rejects settings that the cluster of separately started components cannot resume with."""
 
 from __future__ import annotations
 

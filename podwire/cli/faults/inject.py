@@ -141,7 +141,7 @@ async def _impair_link(args: argparse.Namespace, kind: FaultKind, cluster: Runni
 
 
 def _warn_about_transit(fault: LinkFault, status: ClusterStatus) -> None:
-    """A fault between routers that are not neighbors leaves the traffic through them alone."""
+    """Warn if a fault is between routers without a common link, and so misses forwarded traffic."""
     near, far = ({each.name for each in side} for side in (fault.near, fault.far))
     routers = {each["name"] for each in status["routers"]}
     if not far or fault.involves_pods or not near | far <= routers:

@@ -31,7 +31,7 @@ STDERR: Final = 2
 
 
 def abort_start(directory: ClusterDirectory, retention: RetentionPolicy) -> None:
-    """Leave the directory as it was: nothing has been started."""
+    """Undo a start before any process runs: keep a resumed directory, and remove a new one."""
     if retention.is_resumed:
         directory.leave()
     else:
@@ -144,7 +144,7 @@ def _not_up(plan: ClusterPlan, reason: str | None) -> str:
 
 
 def _write_to_log(plan: ClusterPlan) -> None:
-    """Let this process's standard streams be the supervisor's log, and nothing."""
+    """Redirect stdout and stderr to the supervisor's log, and stdin to /dev/null."""
     null = os.open(os.devnull, os.O_RDONLY)
     log = os.open(plan.log("supervisor"), os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
     os.dup2(null, 0)
@@ -180,6 +180,7 @@ def _supervisor_process(
     signals: StopSignals,
     terminal: socket.socket,
 ) -> int:
+    """Run the forked supervisor; ``terminal`` is its connection to ``_wait_until_up``."""
     os.setsid()
     _write_to_log(plan)
 

@@ -75,6 +75,8 @@ EXITED: Final = "exited"
 SHELL_HOOKS: Final = "shell"
 
 # The panes' scripts are constants: names and paths reach them only as arguments.
+# This one runs a component, and again after each Enter.  Its arguments are tmux's socket, the file
+# EXITED, the output filter, and the component's command.
 _COMPONENT: Final = f"""
 export {PANE_VARIABLE}="$1"
 exited=$2 filter=$3; shift 3; trap : INT

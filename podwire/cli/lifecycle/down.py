@@ -49,7 +49,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def end_cluster(directory: ClusterDirectory, *, keep: bool = False) -> bool:
-    """Stop the cluster, with ``keep`` of its state, and wait; False if it is not running.
+    """Stop the cluster and wait; ``keep`` preserves its data.  Return whether it was running.
 
     Raises UsageError if components were started one by one, and with ``keep`` for a demo in tmux.
     """

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def warn_about_daemons(plan: ClusterPlan, nodes: list[ComponentStatus]) -> None:
-    """A cluster starts even if its system pods do not, so that the user can repair them."""
+    """Print the nodes' problems: a cluster starts even if system pods fail, to allow a repair."""
     if plan.spec.system_pods:
         from podwire.cli.lifecycle.health import warn_about_nodes
 

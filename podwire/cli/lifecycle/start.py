@@ -79,7 +79,7 @@ def _separate_start() -> str:
 
 
 def _stored_request(directory: ClusterDirectory) -> Request:
-    """What the stored cluster was asked for; raises UsageError if there is none."""
+    """Return the request that created the stored cluster; raises UsageError if there is none."""
     name = directory.name
     if not has_state(directory.path):
         if (directory.path / SWITCHES).is_dir():

@@ -178,7 +178,7 @@ def _resumed_or_new(given: Request, args: argparse.Namespace) -> tuple[Request, 
 
 
 def request_of(args: argparse.Namespace) -> tuple[Request, ClusterSpec]:
-    """The cluster file with the options, and what they mean; a UsageError names the file."""
+    """Return the request of the file and the options, and its spec; a UsageError names the file."""
     request = _request(args)
     with name_file_in_errors(args.file):
         return request, request.spec()

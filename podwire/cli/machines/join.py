@@ -117,7 +117,7 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _exit_immediately(number: int, frame: object) -> NoReturn:
-    """Nothing has changed yet, and an orderly exit would wait for a name lookup."""
+    """Exit without cleanup: nothing has changed yet, and cleanup would wait for a DNS lookup."""
     os._exit(128 + number)
 
 

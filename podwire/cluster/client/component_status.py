@@ -62,7 +62,7 @@ async def status_of_components(
 
     endpoints: list[str] = []
     network = ""
-    # The last one decides: what a component has recorded may be outdated.
+    # Components without an outage come last and win: the records of the others may be outdated.
     for entry in sorted((*others, plane), key=lambda entry: "outage" not in entry):
         endpoints = entry.pop("etcd_endpoints", endpoints)
         network = entry.pop("network", network)

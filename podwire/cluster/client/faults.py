@@ -95,6 +95,7 @@ class _Separate:
             if status := await status_if_responding(self._status["name"]):
                 entries = (status["etcd"], status["controlplane"], *machines_of(status))
                 ready = {each["name"] for each in entries if each.get("ready") or each.get("fault")}
+                # While a server has failed, no node becomes ready, so only etcd is awaited.
                 if ready >= {*names} or (failed_servers(status) and ready >= {"etcd"} & {*names}):
                     return
             await asyncio.sleep(POLL_S)

@@ -39,8 +39,9 @@ if TYPE_CHECKING:
 OTHERS: Final = ("supervisor", "controlplane")
 # A node answers in milliseconds, but it may wait 10 s for a pod that is just being started.
 RESPONSE_TIMEOUT_S: Final = 15.0
-# Then it may be stopped by 'podwire hang', which the status shows.
+# After this long without a response, check the status for a fault such as 'podwire hang'.
 DIAGNOSE_AFTER_S: Final = 1.5
+# The descriptors in a node's response: the user namespace and the network namespace.
 NAMESPACES: Final = 2
 # Connections at a time: shells allow 1,024 open files.
 MAX_REQUESTS: Final = 256
@@ -178,7 +179,7 @@ def _nodes(cluster: str) -> tuple[list[Path], dict[str, str]]:
 
 
 def _status(cluster: str) -> ClusterStatus:
-    # Imported when something is wrong: it takes longer than all else here.
+    # These imports take longer than all else here, and most joins need no status.
     import asyncio
 
     from podwire.cluster.client.status import fetch_status
@@ -187,7 +188,7 @@ def _status(cluster: str) -> ClusterStatus:
 
 
 def _fault(cluster: str, nodes: Collection[str]) -> str:
-    """What the cluster's user has done to one of these nodes; "" if it is something else."""
+    """Describe the injected fault of one of these nodes, with its remedy; "" if none has one."""
     from podwire.cluster.client.status import machines_of
     from podwire.emulator.net.faults import ProcessFault
 
@@ -202,7 +203,10 @@ def _fault(cluster: str, nodes: Collection[str]) -> str:
 def _request(
     cluster: str, paths: list[Path], pod: str, keeps: Pod | None = None
 ) -> tuple[Connection, Joined] | None:
-    """Query all concurrently; the first node that has the pod responds."""
+    """Send the request to all nodes concurrently, and join the first that has the pod.
+
+    ``pod`` is NAMESPACE/NAME, or "" for the network of the node itself.
+    """
     asked: dict[int, Connection] = {}
     poll = select.poll()
     silent = []

@@ -53,7 +53,7 @@ POLL_S: Final = 0.05
 # While the node is away: how often, and how patiently, the API server is asked about the pod.
 ASK_EVERY_S: Final = 2.0
 ASK_TIMEOUT_S: Final = 1.0
-# A program that cannot run is not to keep the machine busy.
+# The pause keeps a program that exits immediately from occupying a CPU.
 RESTART_PAUSE_S: Final = 1.0
 # How long a terminated keeper waits for its node, which may hang.
 FAREWELL_S: Final = 1.0
@@ -88,6 +88,7 @@ class Keeper:
         self._env = without_proxies(env, "run")
         self._restarts = restarts
         self._connection, self._place = self._join()
+        # The program's PID once the node has allowed it to run; otherwise 0.
         self._child = 0
         self._output: Output | None = None
         self._code = EXIT_KILLED
@@ -95,6 +96,7 @@ class Keeper:
         self._own_exit: tuple[float, int] | None = None
         # The last signal that asked the program or the keeper to end.
         self._ending = 0
+        # What has disappeared, as the subject of a message, such as "pod default/web".
         self._lost = ""
 
     @property
@@ -254,6 +256,11 @@ class Keeper:
         return bool(self._expect("ended")["ended"])
 
     def _run_program(self, start: Mapping[str, Any], output: Output) -> None:
+        """Fork the program into the pod, wait for its exit, and set ``_code``.
+
+        The child pauses before it executes the program, until the node knows its mount namespace.
+        Otherwise a fault could miss the process.
+        """
         near, far = socket.socketpair()
         env = {**self._env, **start["env"]}
         reported = start["mounts"] and [*start["mounts"], *redirect_coverage(env)]

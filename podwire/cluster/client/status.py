@@ -52,8 +52,8 @@ HANGING_AFTER_S: Final = 10.0
 LOSS_REPORT_S: Final = 0.3
 # Other clusters that an error lists.
 MAX_NAMED: Final = 5
-# To an API server that is near: a TLS handshake costs both sides more than several requests.
-# Otherwise round trips matter more, and all requests are sent concurrently.
+# The connections to an API server on this host, where a TLS handshake costs more than several
+# requests.  Otherwise round trips matter more, and all requests are sent concurrently.
 MAX_NEAR_CONNECTIONS: Final = 2
 
 
@@ -188,7 +188,7 @@ def servers_of_api(
 
 
 def check_api_server(status: ClusterStatus, *, writes: bool = False) -> None:
-    """Raise PodwireError if it is at fault: a request would wait for a minute.
+    """Raise PodwireError if the API server is unavailable: a request would wait for a minute.
 
     See ``servers_of_api`` for ``writes``.
     """

@@ -90,7 +90,7 @@ def holder_of(plan: ClusterPlan) -> Holder:
     try:
         if not path.exists():
             replace_file(path, os.urandom(16).hex().encode())
-        # With what differs in a copy of the directory.
+        # A copy of the directory has the same file, so the ID includes what differs in a copy.
         parts = (path.read_text(errors="replace"), str(path.stat().st_ino), host, plan.server)
     except OSError as error:
         raise UsageError(f"{path}: cannot be written ({error.strerror})") from None
@@ -120,6 +120,7 @@ class ControlPlaneLock:
     key = HOLDER
 
     def __init__(self, client: EtcdClient, own: Holder, log: logging.Logger) -> None:
+        # The revision at which this control plane holds the key; -1 before it takes the lock.
         self.revision = -1
         self._client = client
         self._own = own

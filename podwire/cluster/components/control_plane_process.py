@@ -67,7 +67,7 @@ async def run(
         if listener is None:
             listener = listen_tcp(plan.api_host, plan.api_port, guard=FOR_ALL)
         else:
-            listener.listen(BACKLOG)  # it does not after ``podwire crash``
+            listener.listen(BACKLOG)  # it is not listening after ``podwire crash``
     except OSError:
         listener = None  # the API server tries again and reports the error
     local = _listen_locally(plan)

@@ -47,7 +47,10 @@ if TYPE_CHECKING:
 
 @value_class
 class ControlPlaneConfig:
-    """Configuration of the API server, the other components' API access, and the pod network."""
+    """Configuration of the API server, the other components' API access, and the pod network.
+
+    ``ControllersConfig`` explains the fields that ``controllers_config`` passes on.
+    """
 
     apiserver: ApiServerConfig
     controllers: KubeConfig
@@ -65,6 +68,7 @@ class ControlPlaneConfig:
     # The DaemonSets to install, and the administrator's access for that.
     system_pods: tuple[SystemPod, ...] = ()
     admin: KubeConfig | None = None
+    # This control plane's identity in the lock in etcd.
     holder: Holder = field(kw_only=True)
     # None in virtual time, where a cluster never starts with other settings.
     record: RecordKeeper | None = field(default=None, kw_only=True)

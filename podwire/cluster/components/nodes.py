@@ -79,7 +79,7 @@ def added_machine(plan: ClusterPlan, fields: Mapping[str, Any]) -> Component:
 def node_after_changes(plan: ClusterPlan, changes: Mapping[str, Any], name: str) -> Component:
     """The component of a node when some have joined or left; see ``membership.changes``.
 
-    New nodes can have the real addresses of those that have left: it must not confuse them.
+    New nodes can have the host addresses of those that have left, which this node must not confuse.
     """
     first_nodes = nodes_of(plan)
     if "roster" in changes:
@@ -139,7 +139,10 @@ def _later(
 
 
 def is_large_cluster(nodes: int, cpus: int) -> bool:
-    """Return whether to preload rarely used code, which saves memory but delays the start."""
+    """Return whether the nodes get a lower priority, and their rarely used code is preloaded.
+
+    Preloading saves memory, but delays the start.
+    """
     return nodes > NODES_PER_CPU * cpus
 
 
