@@ -160,7 +160,7 @@ class Assembly:
 
     @cached_property
     def cached_objects(self) -> CachedObjects:
-        """Today's versions of the objects in the journal."""
+        """The current versions of the objects in the journal."""
         from podwire.agents.apiserver.handlers.journal_objects import CachedObjects
 
         roots = self._config.storage_roots
@@ -238,7 +238,7 @@ def _supplied(config: ApiServerConfig) -> SuppliedObjects:
 
 
 def _trust(config: ApiServerConfig) -> Object | None:
-    """What extension servers have to know of this one; UsageError without the files."""
+    """Return the object with the CAs that extension API servers must trust; raises UsageError."""
     if config.front_proxy is None:
         return None
     try:

@@ -73,7 +73,7 @@ async def run_apiserver(
 
 
 def listen(config: ApiServerConfig) -> socket.socket:
-    """Take the address; UsageError if it is taken."""
+    """Open the listening socket; raises UsageError if the address cannot be bound."""
     try:
         return listen_tcp(config.listen_host, config.listen_port, guard=FOR_ALL)
     except OSError as error:

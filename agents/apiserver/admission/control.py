@@ -123,7 +123,7 @@ class AdmissionControl:
     @property
     def _webhooks(self) -> Webhooks:
         if self._made is None:
-            # Few clusters have any.
+            # Imported late, because few clusters have webhooks.
             from podwire.agents.apiserver.admission.webhooks import Webhooks
 
             self._made = Webhooks(self._caller, self, self._rng, self._log, self._workers)
@@ -132,7 +132,7 @@ class AdmissionControl:
     @property
     def _policies(self) -> Policies:
         if self._bound is None:
-            # As few have policies, and the language of their expressions.
+            # Imported late, because few clusters have policies and so need CEL.
             from podwire.agents.apiserver.admission.policies import Policies
 
             self._bound = Policies(self._stored, self._registry, self)
@@ -151,9 +151,9 @@ class AdmissionControl:
         return obj
 
     async def create(self, request: AdmissionRequest, *, is_changed: bool = False) -> Object:
-        """The new object as it will be stored; StatusError if a plug-in rejects it.
+        """Return a new object as it will be stored; raises StatusError if a plug-in rejects it.
 
-        One that ``is_changed`` comes from ``mutate_invalid``.
+        With ``is_changed``, ``mutate_invalid`` has already run the mutating phase.
         """
         assert request.obj is not None, "there is an object to create"
         obj = None if is_changed else await self._changed(request)
@@ -162,7 +162,7 @@ class AdmissionControl:
         return obj
 
     async def mutate_invalid(self, request: AdmissionRequest, error: errors.StatusError) -> Object:
-        """An invalid new object as policies and webhooks complete it; ``error`` if they do not."""
+        """Let mutating plug-ins complete an invalid new object; raises ``error`` if none does."""
         obj = await self._changed(request)
         if obj is None:
             raise error
@@ -187,10 +187,11 @@ class AdmissionControl:
         do: Do,
         show: Callable[[Object], Object] | None,
     ) -> Object | None:
-        """A changed object as it will be stored; None if nothing changes.
+        """Return an updated object as it will be stored; None if nothing changes.
 
-        ``prepare`` makes it of the old one and maybe of what others want, ``change`` is what the
-        client wants, ``do`` runs such functions.  Plug-ins see what ``show`` returns of an object.
+        ``change`` applies the client's edit to the old object.  ``prepare(old, mutated)`` builds
+        and validates the result from the plug-ins' version, or without one from that edit.  ``do``
+        runs either function.  Plug-ins see what ``show`` returns for an object, such as a Scale.
         """
         old = request.old or {}
         show = show or (lambda obj: obj)
@@ -264,7 +265,7 @@ class AdmissionControl:
     # What webhooks and policies know
 
     def versions(self, request: AdmissionRequest) -> list[str]:
-        """In which the resource is served."""
+        """Return the API versions in which the request's resource is served."""
         resource = request.resource
         return [
             each.version
@@ -313,7 +314,7 @@ class AdmissionControl:
         return resource, Types(shapes(), name)
 
     def names(self, request: AdmissionRequest, version: str, uid: str) -> Object:
-        """The variables of expressions."""
+        """Return the variables that CEL expressions can use for a request."""
         from podwire.emulator.kube.apimachinery.cel.authorization import (
             Attributes,
             Decision,
@@ -429,7 +430,7 @@ def _pods_differ(new: Object, old: Object) -> bool:
 
 
 def _account_groups(user: str) -> tuple[str, ...]:
-    """Of a service account's name."""
+    """Return the groups of the user ``system:serviceaccount:NAMESPACE:NAME``."""
     namespace = user.split(":")[2]
     return (
         "system:serviceaccounts", f"system:serviceaccounts:{namespace}", "system:authenticated",

@@ -93,7 +93,7 @@ class Authenticator:
         return None
 
     def review(self, obj: Object, _: User) -> Object:
-        """The status of a TokenReview: whose token it has."""
+        """Return the status of a TokenReview: the token's user, or why the token is invalid."""
         text = dig(obj, "spec", "token")
         if not text:
             raise bad_request("token is required for TokenReview in authentication")

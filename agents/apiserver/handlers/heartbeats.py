@@ -115,6 +115,7 @@ class Heartbeats:
         return done
 
     async def _renew_together(self, renewals: Sequence[tuple[str, str, bytes]]) -> list[bool]:
+        """Store the plain renewals in one transaction; serve the rest as regular requests."""
         clock = asyncio.get_running_loop().time
         began_at = clock()
         requests = [

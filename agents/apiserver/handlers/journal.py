@@ -1,6 +1,6 @@
 """Serves the journal at ``JOURNAL_PATH``, for both kinds of control plane.
 
-GET returns the entries about the objects that the user may read, with today's version of each
+GET returns the entries about the objects that the user may read, with the current version of each
 object.  ``limitBytes`` selects only the newest entries.  With ``unless``, the ``version`` of an
 earlier response, the status is 304 if there is no new entry.  DELETE forgets the entries ``since``
 a Unix time.
@@ -39,7 +39,7 @@ class _Options(NamedTuple):
 
 
 class CurrentObjects(Protocol):
-    """What a control plane knows today about the objects in its journal."""
+    """The current state of the objects in a control plane's journal."""
 
     async def readable(self, user: UserInfo, addresses: Collection[Address]) -> set[Address]:
         """Return the addresses of the objects that a user may get."""

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.objects import Objects
     from podwire.emulator.kube.apimachinery.options import ListOptions
 
-# An answer of a kubelet is used again for so long: its numbers are means of more than that.
+# A kubelet's response is cached for this long; its numbers are means over a longer time.
 FRESH_S: Final = 2.0
 # Kubelets queried concurrently, and the time that each has (metrics-server's
 # --kubelet-request-timeout).
@@ -37,7 +37,7 @@ TIMEOUT_S: Final = 10.0
 
 
 class Metrics:
-    """The use of nodes and pods."""
+    """Serves the CPU and memory usage of nodes and pods."""
 
     def __init__(self, objects: Objects, nodes: NodeProxy) -> None:
         self._objects = objects

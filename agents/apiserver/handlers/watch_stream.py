@@ -95,7 +95,7 @@ class Watch(NamedTuple):
     def of(
         cls, options: ListOptions, selection: Selection, form: Form, rng: random.Random
     ) -> Watch:
-        """Without a timeout of their own, watches that began together end at different times."""
+        """Create a watch; the default timeout is random, so that clients reconnect out of step."""
         timeout_s = options.timeout_seconds or MIN_WATCH_S * (1 + rng.random())
         return cls(options, selection, form, timeout_s)
 
@@ -161,7 +161,7 @@ async def _pump(
     deadline = loop.time() + watch.timeout_s
     bookmark_at = next_tick(loop.time(), BOOKMARK_PERIOD_S) if has_bookmarks else deadline
     check_at = 0.0
-    # It outlasts many events: a timeout around each waiting would cost as much as an event.
+    # One timer outlasts many events: a timeout around each wait would cost as much as an event.
     timer: asyncio.TimerHandle | None = None
     try:
         while True:

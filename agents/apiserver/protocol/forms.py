@@ -94,7 +94,7 @@ class Form:
         return table(self.resource.printer, objects, self._now(), metadata, options)
 
     def stored(self, entry: Entry) -> bytes | None:
-        """A single object as it is stored; None if this form is another."""
+        """Return an object's cached JSON; None if this form needs a conversion or is not JSON."""
         if self.accepted.kind or self._convert is not None or self.accepted.media != JSON:
             return None
         return b"%b%b}\n" % (self._head, entry.body(self._gv, None))
@@ -141,7 +141,7 @@ class Form:
         return event.line(kind, self._gv, self._head, self._convert)
 
     def added(self, entry: Entry) -> bytes:
-        """An object that was there before the watch."""
+        """Return the ADDED event for an object that existed before the watch began."""
         if self.accepted.kind:
             return self._special("ADDED", self.convert(entry.obj))
         body = entry.body(self._gv, self._convert)

@@ -28,7 +28,7 @@ PRODUCED: Final = (JSON, YAML)
 # (endpoints/filters/warning.go).
 MAX_WARNINGS_CHARS: Final = 4096
 MAX_WARNING_CHARS: Final = 256
-# Programs of people, who read JSON with line ends (endpoints/handlers/negotiation, isPrettyPrint).
+# The user agents that get indented JSON by default (endpoints/handlers/negotiation, isPrettyPrint).
 _INTERACTIVE_AGENTS: Final = ("curl", "Wget")
 # Indented JSON is written by a slow encoder: in a thread, and not for long lists.
 _QUICK_BYTES: Final = 32 * 1024
@@ -143,7 +143,7 @@ async def indent(request: Request, response: web.StreamResponse, workers: Worker
 
 
 def _limited(warnings: Iterable[str]) -> Iterable[str]:
-    """As many warnings as the real server sends: if they are too long together, it cuts each."""
+    """Limit warnings as upstream does: if the total is too long, truncate each and drop some."""
     texts = list(warnings)
     if sum(map(len, texts)) <= MAX_WARNINGS_CHARS:
         return texts

@@ -47,7 +47,7 @@ class Address(NamedTuple):
 
 
 class BrokenOffError(ConnectionResetError):
-    """An answer that ended before its end, when a part of it was sent already."""
+    """The proxied response was interrupted after its status had been sent to the client."""
 
 
 def split_name(text: str) -> tuple[str, str, str]:
@@ -116,7 +116,7 @@ def _pod(nodes: NodeProxy, pod: Object, scheme: str, name: str, port: str) -> Ad
 
 
 def service_address(nodes: NodeProxy, service: Object, scheme: str, port: str) -> Address:
-    """The way to a ready endpoint of a Service; StatusError 503 if there is none."""
+    """Return the proxy address of a Service's ready endpoint; StatusError 503 if there is none."""
     node, ip, number = service_endpoint(nodes, service, port)
     return Address(nodes.kubelet_of(node), f"/proxy/{scheme}/{ip}/{number}")
 
@@ -130,9 +130,9 @@ async def forward(
     behind: Behind | None = None,
     **options: Any,
 ) -> web.StreamResponse:
-    """Send a request on, and its answer back as it comes; links of pages stay ``behind`` a proxy.
+    """Forward a request and stream its response; with ``behind``, rewrite redirects and links.
 
-    Raises BrokenOffError if the answer ends too early, and aiohttp's errors or StatusError 503 if
+    Raises BrokenOffError if the response ends too early, and aiohttp's errors or StatusError 503 if
     there is none.
     ``headers`` are those that ``REQUESTS`` has passed, and the caller's own.
     """

@@ -34,7 +34,7 @@ class Denials:
         self._times: dict[tuple[str, Attributes], tuple[float, float]] = {}
 
     def add(self, user: UserInfo, attributes: Attributes, reason: str) -> None:
-        """Record a denial, unless it is ordinary: of a stranger, or for a pod just deleted."""
+        """Record a denial, except for an anonymous user or a kubelet's unrelated object."""
         from podwire.agents.apiserver.rbac.core.remedies import is_component
 
         if UNAUTHENTICATED in user.groups or reason.startswith(UNRELATED):

@@ -49,7 +49,7 @@ if TYPE_CHECKING:
 
 
 def _advise(obj: Object) -> list[str]:
-    """Finalizers without a domain can be those of two programs."""
+    """Return a warning for each finalizer without a domain, which two programs might both use."""
     text = (
         "prefer a domain-qualified finalizer name including a path (/) to avoid accidental "
         "conflicts with other finalizer writers"
@@ -120,7 +120,7 @@ def _printer(columns: list[Object]) -> Printer:
 
 
 def _strategy(schema: Object | None) -> Strategy:
-    """Objects are pruned, get the schema's defaults and are validated by it."""
+    """Return the strategy that prunes, defaults and validates objects by a schema."""
     if not schema:
         return _STRATEGY
 
@@ -244,7 +244,7 @@ def owned_resources(definition: Object, roots: Mapping[str, StorageRoot]) -> lis
 def _with_defaults(
     schema: Object, group_version: str, read: Callable[[Object], Object] | None
 ) -> Callable[[Object], Object]:
-    """What clients see of a stored object, which may be older than the schema's defaults."""
+    """Return a reader that fills in defaults, as a stored object may be older than the schema."""
 
     def seen(obj: Object) -> Object:
         out: Object = copy_json(obj if read is None else read(obj))
@@ -279,7 +279,7 @@ def terminating(definition: Object, now: float) -> Object:
 
 
 def released(definition: Object) -> Object:
-    """The definition without that finalizer."""
+    """Return a copy of the definition without the finalizer ``CLEANUP``."""
     out: Object = copy_json(definition)
     meta = out["metadata"]
     meta["finalizers"] = [f for f in meta.get("finalizers") or () if f != CLEANUP]
@@ -389,7 +389,10 @@ class Definitions:
         return None if found is None else found.data
 
     def documents(self) -> tuple[bytes, ...]:
-        """The documents for OpenAPI v2, which built-in definitions would slow for all clusters."""
+        """Return the documents for OpenAPI v2, without the groups of built-in and default ones.
+
+        Including those would make OpenAPI v2 slower in every cluster.
+        """
         skipped = {each["spec"]["group"] for each in (self._built_in | self._defaults).values()}
         skipped -= self.roots.keys()  # These groups also have stored definitions.
         return tuple(each.data for key, each in self._documents.items() if key[0] not in skipped)

@@ -93,7 +93,7 @@ async def _delete(
     *,
     unchanged: bool = False,
 ) -> None:
-    """Say in the pod why it ends, and delete it; with ``unchanged`` only in this version."""
+    """Set the DisruptionTarget condition and delete a pod; with ``unchanged`` only this version."""
     meta = pod["metadata"]
     if unchanged and options.resource_version is None:
         options = options.of_version(meta["resourceVersion"])

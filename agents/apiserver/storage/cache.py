@@ -71,9 +71,10 @@ class Bucket:
     def __init__(self, revision: int) -> None:
         self.entries: dict[str, Entry] = {}
         self._order: list[str] | None = None
+        # The recent events, oldest first, from which a watch resumes.
         self.ring: deque[Event] = deque()
         self._ring_bytes = 0
-        # The newest events that may be decoded.
+        # How many of the newest events may still hold decoded objects.
         self._decoded = 0
         # How many events there were in each of the last seconds, as ``settle`` counts them.
         self._recent = deque([0], maxlen=WATCH_RING_S)
@@ -184,8 +185,9 @@ class Cache:
         self._log = log
         self._buckets: dict[str, Bucket] = {}
         self._waiting = Revisions(FRESH_TIMEOUT_S)
+        # The revision of this server's latest write, for which ``fresh`` waits.
         self._written = 0
-        # What this server is writing, by key: the watch may bring it before etcd's answer comes.
+        # What this server is writing, by key: the watch may deliver it before etcd responds.
         self._begun: dict[bytes, tuple[bytes, Object]] = {}
         # What it wrote and the watch has not brought yet, by key and revision.
         self._expected: dict[tuple[bytes, int], Entry] = {}
@@ -193,6 +195,7 @@ class Cache:
         self._complete_from = 0
         self._next_watcher = 0
         self._settling: asyncio.TimerHandle | None = None
+        # The events since memory was last returned to the system.
         self._events = 0
         self.revision = 0
         self.loaded = asyncio.Event()
@@ -305,7 +308,7 @@ class Cache:
             event = bucket.put(entry)
         if event is not None and change.key.startswith(self._roots):
             self.on_root_event(directory, event)
-        # Heartbeats replace what they free.
+        # Heartbeats reuse the memory that they free, so they are no reason to trim.
         self._events += not directory.endswith("/leases")
         self._settle_later()
         notify = self.on_change.get(directory)
@@ -326,7 +329,7 @@ class Cache:
             self._settling = asyncio.get_running_loop().call_later(DECODED_S, self._settle)
 
     def _own(self, change: StoreEvent, value: bytes) -> Entry | None:
-        """The entry of a change that this server made; it knows the object."""
+        """Return the entry of this server's own write, which needs no decoding; otherwise None."""
         expected = self._expected.pop((change.key, change.revision), None)
         if expected is not None or (begun := self._begun.get(change.key)) is None:
             return expected
@@ -366,7 +369,7 @@ class Cache:
         return found
 
     def snapshot(self, directory: str) -> tuple[Entry, ...]:
-        """The entries of a directory as they are now; a thread may ask."""
+        """Return the current entries of a directory; safe to call from a thread."""
         found = self._buckets.get(directory)
         return () if found is None else tuple(found.entries.values())
 
@@ -392,7 +395,7 @@ class Cache:
         return written
 
     def written(self, key: bytes, revision: int) -> Entry | None:
-        """An object at this revision, if it is the newest, or will be."""
+        """Return the entry written at a revision, even ahead of the watch; None if superseded."""
         directory, name = self._split(key)
         entry = self._expected.get((key, revision)) or self.bucket(directory).entries.get(name)
         return entry if entry is not None and entry.revision == revision else None

@@ -26,6 +26,7 @@ class Selection(NamedTuple):
     """The namespace and the selectors of a request."""
 
     resource: ResourceType
+    # What the keys of selected entries begin with: "NAMESPACE/", or "" for all.
     prefix: str
     labels: labels.Selector
     fields: fieldselector.FieldSelector

@@ -15,7 +15,7 @@ _ESCAPES: Final = str.maketrans({"&": "&amp;", "<": "&lt;", ">": "&gt;"})
 
 
 class Attributes(NamedTuple):
-    """``path`` is set for what is no resource, all others for a resource."""
+    """What a request does; one for a non-resource URL has only ``verb`` and ``path``."""
 
     verb: str
     group: str = ""

@@ -44,6 +44,7 @@ class NodePods:
     """What the pods of each node need, changed as the pods change."""
 
     def __init__(self) -> None:
+        # By node, and then by a pod's (namespace, name): the (resource, name) that the pod needs.
         self._needs: dict[str, dict[tuple[str, str], frozenset[tuple[str, str]]]] = {}
         self._nodes: dict[tuple[str, str], str] = {}
         # Only these can change what a pod needs: its UID and its number of ephemeral containers.
@@ -85,7 +86,7 @@ class NodePods:
 
 
 def foreign(node: str, attributes: Attributes, pods: NodePods) -> str:
-    """Why a kubelet may not change an object that all nodes may change, "" if it is its own."""
+    """Return why a kubelet may not change another node's Node or pod; otherwise return ""."""
     if attributes.group or attributes.verb in ("get", "list", "watch") or not attributes.name:
         return ""
     if attributes.resource == "nodes" and attributes.name != node:

@@ -109,8 +109,7 @@ class Policy:
     def __init__(self) -> None:
         self._roles: dict[RoleRef, _Role] = {}
         self._bindings: dict[tuple[str, str], Binding] = {}
-        # Namespace ("" for the whole cluster) and subject → the names of his bindings, which a dict
-        # keeps in their order.
+        # (namespace or "" for the cluster, is_group, subject) → the ordered set of binding names.
         self._bound: dict[tuple[str, bool, str], dict[str, None]] = {}
         # Requests that are allowed for any name.  Each change replaces the set, so that a thread
         # cannot add an outdated decision to the current one.
@@ -202,11 +201,11 @@ class Policy:
         return texts[0] if len(texts) == 1 else f"[{', '.join(texts)}]" if texts else ""
 
     def _bindings_of(self, user: UserInfo, namespace: str) -> Iterator[Binding]:
-        """Those for the cluster first, each once or, for several of his groups, more often."""
+        """Yield a user's bindings, cluster-wide ones first; once for each subject that matches."""
         subjects = ((False, user.name), *((True, group) for group in user.groups))
         for place in ("", namespace) if namespace else ("",):
             for is_group, subject in subjects:
-                # Expressions ask from a thread, while bindings come and go.
+                # A copy, because CEL expressions authorize in a thread while bindings change.
                 for name in tuple(self._bound.get((place, is_group, subject), ())):
                     if binding := self._bindings.get((place, name)):
                         yield binding
