@@ -61,9 +61,9 @@ class BirdDaemon:
         gate: Gate | None = None,
         host_port: Callable[[int], int] = lambda port: port,
     ) -> None:
-        """``local_host`` is the host address to dial from, ``emulated`` a second way to neighbours.
+        """Sessions use the host's sockets, dialing from ``local_host``, or ``emulated`` TCP.
 
-        With ``shortcut``, sessions with other nodes can move from the first way to the second.
+        With ``shortcut``, a session with another node can move from the former to the latter.
         ``host_port`` translates a neighbour's configured port to the one of its host socket.
         ``listen`` may be a socket that listens already.  ``patience_s`` is how long a connection of
         a neighbour that is not configured yet is kept open: two nodes learn of each other at
@@ -99,6 +99,7 @@ class BirdDaemon:
         self._fabric: Any = getattr(self.loop, "fabric", None)
         self._timer: asyncio.TimerHandle | None = None
         self._timer_at: float | None = None
+        # Whether a call of ``_work``, and one of ``_after``, is already scheduled.
         self._working = False
         self._after_is_due = False
         self._stopped: asyncio.Event = asyncio.Event()
@@ -423,7 +424,7 @@ class BirdDaemon:
     # TcpConnectionOwner
 
     def accepted(self, tcp: TcpConnection, host: str) -> int | None:
-        """A connection was accepted: returns its number, or None to let it wait or to close it."""
+        """Pass an accepted connection to the core; return its number, or None to hold or close."""
         try:
             neighbor = self._name_of(host)
         except UsageError:

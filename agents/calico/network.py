@@ -147,7 +147,7 @@ class Calico(CalicoNetworkSettings):
         return {cls.name: blocks, "reflectors": reflected}
 
     async def mark_supplied(self, etcd: EtcdClient, env: RoleEnv) -> None:
-        """Let the supplied pools give way to a manifest's, although 0.6.0 did not mark them."""
+        """Mark the supplied pools that 0.6.0 stored unmarked, so that a manifest replaces them."""
         from podwire.agents.calico.node.own_pools import mark_supplied
         from podwire.agents.calico.resource_client import ResourceClient
         from podwire.agents.calico.store.datastore import EtcdDatastore
@@ -172,13 +172,13 @@ class Calico(CalicoNetworkSettings):
 
     @classmethod
     def largest_compared(cls, variant: str) -> tuple[int, str] | None:
-        """The work of a full mesh grows with the square of the nodes."""
+        """Limit the full mesh, whose work grows with the square of the number of nodes."""
         if variant != cls.name:
             return None
         return 300, "a full BGP mesh of this size takes too long; try reflectors"
 
     def repeats_s(self, nodes: int) -> float:
-        """BIRD sends keepalives three times in its hold time."""
+        """Return BIRD's default keepalive interval, a third of its hold time."""
         return 80.0
 
     async def withdraw_subnet(

@@ -144,6 +144,7 @@ class CalicoNetworkSettings(Network):
     bird_dialect: int = 1
     autodetection: str = ""
     as_per_rack: bool = False
+    # The cluster file's reservedCIDRs, and its maxBlocksPerHost or 0 for Calico's default.
     reserved: tuple[str, ...] = ()
     max_blocks: int = 0
     hold_s: int = HOLD_S
@@ -265,7 +266,7 @@ class CalicoNetworkSettings(Network):
         )
 
     def stored_fields(self) -> Mapping[str, object]:
-        """Those of the first pools, the BGPConfiguration, the IPReservation and the IPAMConfig."""
+        """Return the fields kept in the pools, BGPConfiguration, IPReservation and IPAMConfig."""
         return {
             "blockSize": self.block_size,
             "vxlanMode": self.vxlan_mode,
@@ -289,7 +290,7 @@ class CalicoNetworkSettings(Network):
 
     @property
     def ports(self) -> Ports:
-        """VXLAN uses its IANA port with Calico, not the old default of Linux."""
+        """The ports of VXLAN, BGP and BFD; Calico's VXLAN uses IANA's port, not that of Linux."""
         tunnels = self.vxlan_mode != "Never"
         bfd = () if self.bfd is None else BFD_PORTS
         bgp = self.bgp_port if self.moved_bgp_port is None else self.moved_bgp_port
@@ -300,7 +301,7 @@ class CalicoNetworkSettings(Network):
         return self if "bgpPort" in self.given else replace(self, moved_bgp_port=port)
 
     def bfd_settings(self) -> tuple[float, int] | None:
-        """``network.bfd`` applies to the routers too."""
+        """Return the interval and multiplier of ``network.bfd``, which applies to routers too."""
         return None if self.bfd is None else (self.bfd.interval_s, self.bfd.multiplier)
 
 

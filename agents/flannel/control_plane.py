@@ -35,7 +35,7 @@ MAX_WRITES: Final = 100
 
 
 class FlannelControlPlane(ControlPlaneNetwork):
-    """Writes flannel's network configuration, and deletes the leases of removed nodes."""
+    """Writes flannel's network configuration, and logs when a silent node's lease will expire."""
 
     def __init__(
         self,
@@ -59,7 +59,7 @@ class FlannelControlPlane(ControlPlaneNetwork):
         self._writes.append(Put(CONFIG_KEY, document))
 
     def annotation_problem(self, kind: str, key: str, value: str) -> str:
-        """The annotations that show a Node's lease need no warning."""
+        """Return why an annotation has no effect; "" for those that show a Node's lease."""
         is_ours = kind == "Node" and key in KEYS
         return "" if is_ours else super().annotation_problem(kind, key, value)
 

@@ -44,7 +44,7 @@ class Flannel(FlannelNetworkSettings):
     )
 
     def warm_up(self) -> None:
-        """Import the modules that nodes need, and learn to read their rules."""
+        """Import the modules that nodes need, and cache the parsed forms of their rules."""
         from podwire.agents.flannel.node.assembly import warm_up
 
         for pod_cidr in self.pod_cidrs:
@@ -90,7 +90,7 @@ class Flannel(FlannelNetworkSettings):
         return set_networks({"Backend": {"Type": "vxlan"}}, [pod_cidr])
 
     async def add_family(self, etcd: EtcdClient) -> None:
-        """Enable it in flannel's configuration."""
+        """Enable the added IP family in flannel's stored configuration."""
         from podwire.agents.flannel.control_plane import enable_families
 
         await enable_families(etcd, self.configuration)

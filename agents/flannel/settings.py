@@ -216,7 +216,7 @@ class FlannelNetworkSettings(added_policies.NetworkWithAddedPolicies):
         )
 
     def stored_fields(self) -> Mapping[str, object]:
-        """Those that the control plane writes to etcd once."""
+        """Return the fields that the control plane writes to etcd only once."""
         reservations = {format_ip(ip): str(subnet) for ip, subnet in self.reservations}
         return {"subnetLen": self.subnet_len, "backend": self.backend, "reservations": reservations}
 

@@ -174,6 +174,7 @@ class Container:
     warn: Callable[[str], None] = lambda text: None
     # The name of the ``ImageRule`` by which a test's program replaces its image, or "".
     rule: str = ""
+    # Set to ask its program to exit, as SIGTERM does.
     stop: asyncio.Event = field(default_factory=asyncio.Event)
     # Ctrl-C for its program, if that is a command of the shell.
     _interrupt: asyncio.Event = field(init=False, default_factory=asyncio.Event)
@@ -234,7 +235,7 @@ class Container:
         self.usage.set_frozen(is_frozen)
 
     def _handle_signal(self, name: str) -> bool:
-        """A signal for a program that is process 1; a shell handles its own."""
+        """Handle a signal for a program that is process 1; a shell has its own handlers."""
         if name in ("TERM", "INT", "QUIT"):
             self.stop.set()
         return True
@@ -357,7 +358,7 @@ class Container:
         return Owner(base_name(self.argv[0]), processes.first_pid, processes.running, uid, gid)
 
     def _close(self) -> None:
-        """The program and all its tasks have exited."""
+        """Cancel the commands, and close the sockets and streams, after the program has exited."""
         self.usage.set_frozen(False)
         for command in self.executed:  # they are removed later, in callbacks of the loop
             command.cancel()
@@ -379,7 +380,7 @@ class Container:
             stopping.cancel()
 
     def used(self, share: int) -> tuple[float, int]:
-        """CPU seconds and memory.
+        """Return the container's CPU seconds and bytes of memory.
 
         All pods share the node's process: ``share`` is a container's part of its memory.
         """

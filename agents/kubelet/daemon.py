@@ -62,8 +62,8 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.image import PulledImage
     from podwire.emulator.userland.workloads.registry import ImageRegistry
 
-# Pods that are there at the start wait up to a second for the network plugin: so long would their
-# workers back off.
+# Pods that exist at startup wait up to a second for the network plugin, which is as long as their
+# workers would back off after a failure.
 FIRST_READY_POLLS = 50
 # How long a start waits until the Node is Ready.  A network that never is must not stop it.
 FIRST_READY_S = 5.0
@@ -169,7 +169,7 @@ class Kubelet:
         return next((each for each in found if address in items(each, "spec", "clusterIPs")), None)
 
     async def delete_pod(self, namespace: str, name: str) -> None:
-        """Delete a pod whose program has exited outside; it may be gone already."""
+        """Delete a pod whose owner, a program on the host, has exited; API errors are ignored."""
         with contextlib.suppress(ApiError, ApiUnreachableError):
             await self._client.delete(PODS, namespace, name, grace_period_s=0)
 

@@ -124,7 +124,6 @@ class _Confd:
         self._client = client
         self._on_config = on_config
         self._informers: SharedInformers | None = None
-        # By namespace.
         # By namespace and name.
         self._secrets: dict[tuple[str, str], tuple[Informer, asyncio.Task[None]]] = {}
         self._stale = asyncio.Event()
@@ -137,6 +136,7 @@ class _Confd:
         self._configs = SpeakerConfigs(config.timers, config.recovery_wait_s)
         self._reader = StateReader(config.version)
         self._sent: SpeakerConfig | None = None
+        # The size of the cluster, for ``Pace``.
         self._nodes = 1
         # The state of the last plan, and this node in it.
         self._last: tuple[State, BgpNode] | None = None
@@ -165,7 +165,7 @@ class _Confd:
             self._stale.set()
 
     def _matters(self, node: BgpNode, now: BgpNode | None) -> bool:
-        """Whether a change needs a full configuration; otherwise a mesh node's is recorded."""
+        """Return whether a node's change needs a rebuild; if not, queue it for ``_update_mesh``."""
         if self._needs_rebuild or self._last is None or concerns(*self._last, node):
             return True
         if is_in_mesh(*self._last, node):

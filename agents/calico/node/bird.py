@@ -106,10 +106,12 @@ class NodeBird(WireSpeaker):
         self._established = asyncio.Event()
         # Opened before other nodes know of this one, and passed to the first run of bird.
         self._listener: socket.socket | None = self._listen()
+        # Each other node's BGP socket on the host, by the node's emulated address.
         self._by_ip: dict[int, tuple[str, int]] = {}
         self._emulated = EmulatedTcp(machine.sockets, self._is_emulated, version=version)
         # Links are known by the nodes' IPv4 addresses.
         self._ipv4_of: dict[int, int] = {}
+        # The emulated address for each host address; empty on a shared host.
         self._by_host: dict[str, int] = {}
         self._shortcut: SessionShortcut | None = None
         if machine.shortcut is not None and not self._is_routed:
@@ -133,7 +135,7 @@ class NodeBird(WireSpeaker):
         self._emulated.close()
 
     def _host_port(self, port: int) -> int:
-        """The host's sockets are IPv4, so bird6 uses the port after bird's."""
+        """Return the host's port for a BGP port; bird6 takes the next, as both use IPv4 there."""
         return port if self.version == 4 else port % 65535 + 1
 
     def _listen(self) -> socket.socket | None:

@@ -1,8 +1,10 @@
 """Finds the change of Calico's resources because of which traffic, a session or a new pod fails.
 
-Each correction of ``changes/trials.py`` is applied to a copy, on which the daemons' cores run
-again.  The guesses are the differences from the resources that the cluster file and the
-variables of calico-node describe.
+A missing route does not show which setting has caused it.  So this module tries repairs on a copy
+of the resources, on which the daemons' cores run again (``replica.py``), and reports a repair that
+ends the failure.  A repair (``changes/trials.py``) undoes changes in the journal, or is a *guess*:
+it removes a difference from the resources that the cluster file and calico-node's variables
+describe.
 
 Enabling the mesh repairs almost any fault of a cluster whose users have configured their own
 peerings, but it takes their design apart.  It is therefore a last resort, as is a repair that
@@ -145,7 +147,7 @@ class Counterfactuals:
     # The questions
 
     def of_traffic(self, question: Question) -> Reason | None:
-        """Explain lost packets; of the nodes that are asked, only one does."""
+        """Explain lost packets; of all nodes that get the query, only one returns a reason."""
         source, ip = parse_address(question.source), parse_address(question.address)
         names = {each.name: name for name, each in self._machines.items()}
         passed = [names[each] for each in question.path if each in names]
@@ -249,6 +251,7 @@ class Counterfactuals:
         return name if name in self._machines else ""
 
     def _scene(self, version: int, ends: Sequence[str]) -> Scene:
+        """Choose the nodes to replicate: ``ends`` first, then reflectors and BGPPeers' targets."""
         named = {peer_address(spec_of(each)) for each in self._selected(["BGPPeer"]).values()}
         hubs = (
             name
@@ -269,6 +272,7 @@ class Counterfactuals:
         return scene._replace(environment=self._environment)
 
     def _explain(self, scene: Scene, check: Callable[[Replica], Loss | None]) -> Reason | None:
+        """Return the cause and the repair of the loss that ``check`` finds; None if unknown."""
         nodes = [*scene.nodes]
         resources = self._selected(_OF_ROUTING, nodes)
         before = self._replica(scene, resources, ())

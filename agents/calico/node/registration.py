@@ -96,6 +96,7 @@ class Registration:
         self.pools = () if self.awaits_pools else settings.pools
         # The IP versions whose pools the user's own calico-node describes; None before it runs.
         self.own_versions: Collection[int] | None = None
+        # Whether this node has finished moving to those pools.
         self._has_own_pools = False
         # Whether the datastore may lack what ``boot`` has written.
         self._is_replaced = False

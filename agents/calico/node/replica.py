@@ -74,10 +74,13 @@ class Scene(NamedTuple):
 
 
 class Loss(NamedTuple):
-    """Why packets do not arrive: a kind of finding, a clause on all such packets, and the place."""
+    """Why packets do not arrive."""
 
+    # The kind of the finding, such as "route-missing".
     kind: str
+    # A clause that continues "<setting>, so …", such as "routes are missing".
     consequence: str
+    # A sentence on where it shows, such as "node-0 has no route to 10.2.0.5."; may be "".
     effect: str
     # Why BIRD cannot use a route that it has received, if that is what loses the packets.
     rejection: str = ""
@@ -212,6 +215,7 @@ class Replica:
         return self._kernels.setdefault(name, MemoryKernel(interfaces, fixed))
 
     def _listener(self, name: str, dial: Dial) -> str:
+        """Return the machine whose speaker a dial from ``name`` connects to, or ""."""
         far = self._name_of(dial.neighbor)
         if far not in self._speakers or next(self._losses((name,), dial.neighbor), None):
             return ""
@@ -287,6 +291,7 @@ class Replica:
         return Loss("stray-route", consequence, learned and f"{start} {learned}.")
 
     def _losses(self, path: tuple[str, ...], ip: int) -> Iterator[Loss]:
+        """Follow every next hop to an address from the last machine of ``path``; yield failures."""
         name, scene = path[-1], self._scene
         self._passed.add(name)
         if name in self._felix and not self._felix[name].state.settings.is_enabled:

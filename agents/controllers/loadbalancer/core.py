@@ -47,7 +47,7 @@ CLOUD_EVENTS: Final = ("EnsuringLoadBalancer", "EnsuredLoadBalancer", "DeletedLo
 METALLB_EVENTS: Final = ("IPAllocated", "AllocationFailed", "ClearAssignment", "UnknownAddressPool")
 # These have no counterpart in a cloud provider or MetalLB.
 OWN_EVENTS: Final = ("FallbackPoolUsed", "AddressChanged")
-# A node that had the address may have left.
+# A failed allocation is retried after this time: a node that had the address may have left.
 AGAIN_S: Final = 30.0
 # A pool's counters are 64-bit integers, which an IPv6 range can exceed.
 MAX_COUNT: Final = (1 << 63) - 1
@@ -61,7 +61,10 @@ class Outcome(NamedTuple):
 
 
 def plan_address(allocator: Allocator, reported: str = "") -> Outcome:
-    """Give a Service its addresses, or take them back; an event has ``reported`` a problem."""
+    """Plan to give a Service its addresses, or to take them back.
+
+    ``reported`` is the problem of the last outcome, for which no second event is emitted.
+    """
     service, config = allocator.service, allocator.config
     spec, current = service["spec"], addresses_of(service)
     if is_deleting(service) or spec.get("loadBalancerClass"):

@@ -45,7 +45,7 @@ class NamespaceLoop:
             self._queue.add(name_of(new))
 
     def _on_pod(self, event: str, old: Object | None, new: Object | None) -> None:
-        """Most namespaces wait for their last pod."""
+        """Recheck a terminating namespace when a pod is gone: most wait for their last pod."""
         if new is None and old is not None:
             namespace = self._namespaces.lister.get("", namespace_of(old))
             if namespace is not None and is_deleting(namespace):

@@ -1,7 +1,7 @@
 """Which Secrets with a service account's token are created, filled and deleted; a reconciler.
 
-Until 2021 every account had one, which its pods mounted.  Since then there are only those that
-users create with this type.
+Until 2021, Kubernetes created such a Secret for every account, and its pods mounted it.  Since then
+there are only those that users create with this type.
 Source: k8s.io/kubernetes/pkg/controller/serviceaccount/tokens_controller.go.
 """
 

@@ -59,7 +59,7 @@ class ReplicaLoop:
             return await self._sync(rs, selector)
 
     def _is_burst_due(self, rs: Object | None) -> bool:
-        """Whether a burst has been seen whole, and was not the last one.
+        """Return whether the informer has seen all pods of a burst, and another burst must follow.
 
         The status has the number of pods from before that burst.
         """

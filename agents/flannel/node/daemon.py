@@ -199,6 +199,7 @@ class _Flanneld:
         self._network: NetworkConfig
         self._lease: Lease
         self._attrs: LeaseAttrs
+        # The node's lease as another client has rewritten it, until the next renewal.
         self._rewritten: Lease | None = None
         # Whether the own key has another client's etcd lease.
         self._is_taken = False

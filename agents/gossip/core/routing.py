@@ -132,6 +132,7 @@ class PodRoutes:
         self._nodes: dict[str, _Node] = {}
         # The nodes that have a subnet, beginning with the one that keeps it.
         self._owners: dict[Prefix, tuple[str, ...]] = {}
+        # The subnets that several nodes claim, and by node the messages about its invalid tags.
         self._shared: set[Prefix] = set()
         self._invalid: dict[str, list[str]] = {}
         # The first relay to each node that is not reached directly.

@@ -51,7 +51,7 @@ class Tunnel:
         self._linux = linux
         self._own_ip = own_ip
         self.counters: Counters = IpipCounters(linux.netfilter.conntrack, own_ip)
-        # The largest packet of a pod that fits there.
+        # The largest pod packet that fits into the NIC's MTU when it is encapsulated.
         self.mtu = linux.device(nic).mtu - self.overhead
 
     def create(self) -> None:
@@ -105,7 +105,7 @@ class Dataplane:
         self._forwarding = FORWARDING_OF[self._version]
         self._rules = PodRules(linux, pod_cidr, tunnel.name, chain=RELAY_CHAIN)
         self._subnets: tuple[Prefix, ...] = ()
-        # What other nodes have, and what of it is in the kernel: not what is this node's own.
+        # The routes to other nodes' subnets, and those in the kernel, which omit the own subnets.
         self._wanted: dict[Prefix, PodRoute] = {}
         self._routes: dict[Prefix, Route] = {}
 
@@ -213,7 +213,7 @@ class Dataplane:
 
 @functools.lru_cache(REMEMBERED)
 def _tunnel_route(subnet: Prefix, device: str, gateway: int) -> Route:
-    """Nodes that run on one loop have the same routes."""
+    """Return a route through the tunnel; cached, so that the nodes of one process share it."""
     return Route(subnet, dev=device, gateway=gateway, protocol=PROTOCOL, onlink=True)
 
 

@@ -97,6 +97,7 @@ class NodeTraffic:
         self._setup = _Setup()
         # Each route, and the IPv4 address of the node that it leads to.
         self._routes: dict[Route, int] = {}
+        # The values to restore when the setup is removed.
         self._sysctls_before: dict[str, int] = {}
 
     def update(self, hops: NodeHops, nodes: Mapping[str, NodeIps]) -> None:

@@ -84,7 +84,7 @@ def error_status(message: str) -> bytes:
 
 
 class Window:
-    """The window of a client's terminal, behind which a program has a real one."""
+    """Passes the size of a client's terminal to a program that has a real terminal."""
 
     def __init__(self) -> None:
         self._size: tuple[int, int] | None = None

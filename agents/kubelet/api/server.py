@@ -391,7 +391,7 @@ async def _feed(reader: asyncio.StreamReader, container: Container) -> None:
             container.input.write(data)
             await container.input.drain()
     except BrokenPipeError:
-        return  # the only client has left before
+        return  # the container's stdin is closed already
     finally:
         if container.spec.stdin_once:
             container.input.close_write()

@@ -55,10 +55,12 @@ class VolumeFiles(NamedTuple):
     """Where a persistent volume is on the node's disk; "" for others."""
     mode: int = DEFAULT_MODE
     modes: tuple[tuple[str, int], ...] = ()
-    """Of files that have individual permissions."""
+    """The path and mode of each file that has individual permissions."""
     in_memory: bool = False
+    """Whether it is a tmpfs on a real node."""
     host_path: str = ""
     host_type: str = ""
+    """``path`` and ``type`` of a hostPath volume; "" for other volumes."""
     size_limit: int = 0
     """The bytes that an emptyDir may have; 0 without a limit."""
 

@@ -65,6 +65,7 @@ class Dataplane:
         self.version = version
         self._vxlan = VXLAN_DEVICES[version]
         self._source_ports = vxlan_source_ports
+        # The kernel's errors for neighbours and routes in the last ``apply``.
         self.rejected: tuple[str, ...] = ()
         self.programmed: Programmed | None = None
         # Addresses of workloads with a route, by device.
@@ -72,7 +73,7 @@ class Dataplane:
         self.elsewhere = Elsewhere()
         # The sets that were applied last, and the tables with their insert mode.
         self._sets: dict[str, WantedSet] = {}
-        # The members of those that select, as the kernel prints them, but for those elsewhere.
+        # Each selector set's members, as the kernel prints them, without other nodes' workloads.
         self._own_members: dict[str, set[str]] = {}
         self._tables: tuple[dict[str, TableRules], bool] | None = None
         self._compared = Memo()

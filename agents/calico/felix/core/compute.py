@@ -31,7 +31,11 @@ _HALVES: Final = {4: {"0.0.0.0/1", "128.0.0.0/1"}, 6: {"::/1", "8000::/1"}}
 
 
 class WantedSet(NamedTuple):
-    """One IP set: its type and its sorted members, without those ``Elsewhere``."""
+    """One IP set: its type and its sorted members.
+
+    ``Elsewhere`` adds the workloads of other nodes that match ``selection``, which is None for
+    felix's fixed sets.
+    """
 
     kind: str
     members: tuple[str, ...]

@@ -20,18 +20,19 @@ class Changes:
     """The objects of Kubernetes that may differ from the datastore, and their keys in it."""
 
     def __init__(self) -> None:
-        # True if more than those may differ.
+        # True if objects may differ that ``take`` does not return.
         self.needs_full_sync = True
         self._due: dict[Source, None] = {}
+        # The Kubernetes object that each datastore key depends on, and the reverse index.
         self._sources: dict[str, Source] = {}
         self._keys: dict[Source, dict[str, None]] = {}
 
     def note_source(self, source: Source) -> None:
-        """An object of Kubernetes has changed."""
+        """Record that a Kubernetes object has changed."""
         self._due[source] = None
 
     def note_keys(self, items: Mapping[str, KVPair], keys: Iterable[str]) -> None:
-        """Keys of the datastore were written or deleted."""
+        """Record that datastore keys were written or deleted; ``items`` has the new values."""
         for key in keys:
             if (former := self._sources.pop(key, None)) is not None:
                 self._due[former] = None
@@ -49,13 +50,13 @@ class Changes:
                 self._due[source] = None
 
     def take(self) -> tuple[list[Source], list[str]]:
-        """Those that have changed since the last call, and their keys."""
+        """Return the objects to compare since the last call, and their datastore keys."""
         due, self._due = [*self._due], {}
         return due, [key for source in due for key in self._keys.get(source, ())]
 
 
 def _source(kvp: KVPair) -> Source | None:
-    """None for a value that is no such resource: any client may write to etcd."""
+    """Return the Kubernetes object that a resource depends on; None without one or if malformed."""
     try:
         if kvp.key.startswith(_NODES):
             return Source("Node", "", kubernetes_node(kvp.value))

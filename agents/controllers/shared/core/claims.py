@@ -69,7 +69,7 @@ def adopters(obj: Mapping[str, Any], owners: Lister) -> list[Object]:
 
 
 class Claims(NamedTuple):
-    """Objects that are ours now, and the patches that make it so."""
+    """The objects that an owner keeps or adopts, and the patches that adopt and release."""
 
     mine: list[Object]
     patches: tuple[Patch, ...]

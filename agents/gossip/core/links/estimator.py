@@ -50,7 +50,7 @@ SLOW_TIMEOUTS: Final = 1.5
 
 
 def _median(values: list[float]) -> float:
-    """Return the middle value; importing ``statistics`` would slow the start of each node."""
+    """Return the middle value; of an even number of values, the higher of the two."""
     return sorted(values)[len(values) // 2]
 
 
@@ -62,7 +62,9 @@ class Cost(NamedTuple):
 
     round_trip_ms: int = 0
     is_lossy: bool = False
+    # The link has had repeated outages, and is in its hold-down time.
     is_flapping: bool = False
+    # The longest recent round trip has exceeded SLOW_TIMEOUTS, and not yet fallen to half of that.
     is_slow: bool = False
 
 
@@ -80,6 +82,7 @@ class Estimator:
         self.lost_at = -math.inf
         # The link is watched for short outages during the probation that ends at this time.
         self.probation_until = -math.inf
+        # Until when an outage counts as repeated, when loss was last seen, and when the hold ends.
         self._penalty_until = self._doubted_at = self._held_until = -math.inf
         self._round_trips_ms: list[float] = []
         self._policy = policy
