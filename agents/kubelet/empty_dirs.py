@@ -23,7 +23,7 @@ def pod_directory(root: Path, uid: str) -> Path | None:
 
 
 def other_pod_directories(root: Path, uids: Container[str]) -> list[Path]:
-    """Return the directories of all other pods."""
+    """Return the directories of the pods whose UIDs are not in ``uids``."""
     with contextlib.suppress(OSError):
         return [root / PODS / name for name in sorted(os.listdir(root / PODS)) if name not in uids]
     return []

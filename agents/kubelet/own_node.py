@@ -48,7 +48,7 @@ STATUS_REPORT_S = 300.0
 # real kubelet looks at its status.
 READY_POLL_S = 0.02
 READY_CHECK_S = 10.0
-# How often it is looked before a node registers.  Some networks need the Node to become ready.
+# Checks of the plugin before the node registers anyway: some networks need the Node to get ready.
 REGISTER_POLLS = 10
 API_RETRY_S = 0.2
 # nodeStatusUpdateFrequency.
@@ -69,7 +69,7 @@ class OwnNode:
         port: Callable[[], int],
         on_heartbeat: Callable[[], None],
     ) -> None:
-        """``port`` gives that of the kubelet's server."""
+        """``port`` returns the host port of the kubelet's server."""
         self._config = config
         self._role = role
         self._plugin = plugin
@@ -85,7 +85,7 @@ class OwnNode:
         self._node: Mapping[str, Any] | None = None
         self.reported_ready = asyncio.Event()
         self._resync_requested = asyncio.Event()
-        # A new node has none: most kubelets start there.
+        # Whether the Lease is known to exist; most nodes are new and have none.
         self._has_lease = False
         self._has_restarted = asyncio.Event()
         # The status of the Node's condition Ready that was reported last in the terminal.
@@ -120,7 +120,7 @@ class OwnNode:
         self._resync_requested.set()
 
     async def _until_network_is_ready(self) -> None:
-        """Wait a moment for it: a Node that is Ready from the start needs no second report."""
+        """Wait briefly for the plugin: a Node that registers as Ready needs no second report."""
         for _ in range(REGISTER_POLLS):
             if complaint_of(self._plugin, self._config) is None:
                 return
@@ -205,6 +205,7 @@ class OwnNode:
         The node lifecycle controller sets the conditions to Unknown if a kubelet has not renewed
         its lease for a while.
         """
+        # The last reported reason for NotReady; None for Ready.
         reported: str | None = "never"
         due_at = 0.0
         while True:
@@ -215,7 +216,7 @@ class OwnNode:
             self._resync_requested.clear()
             not_ready, now = complaint_of(self._plugin, self._config), self._role.clock.monotonic()
             denied = differs(self._config, self._node, not_ready)
-            # The Node's last known content.
+            # The annotations that the Node is known to have; None ends the wait at its next check.
             annotations = None if denied or now >= due_at else self._config.annotations()
             if not_ready != reported or denied or now >= due_at:
                 try:
@@ -257,7 +258,7 @@ class OwnNode:
                     complaint_of(self._plugin, self._config) is None
                     and self._config.annotations() == annotations
                 )
-            finally:  # after an error too: the task then meets it itself
+            finally:  # an error wakes the task too, which repeats the failed call
                 if is_same and self._role.clock.monotonic() < due_at:
                     timer = loop.call_at(next_tick(loop.time(), READY_CHECK_S), check)
                 else:

@@ -83,7 +83,7 @@ _DIRECTORIES = (
 # They are mounted for every container, also where its root is read-only.
 _WRITABLE = ("/dev", "/etc/hosts")
 ROOT_CA = "kube-root-ca.crt"
-# Namespaces whose ROOT_CA is known, 2 KiB each; then they are read again.
+# The namespaces whose ROOT_CA is cached, 2 KiB each; a full cache is emptied.
 MAX_ROOT_CAS: Final = 64
 # How long a restart waits for current variables; it must work without the API server too.
 REREAD_TIMEOUT_S: Final = 1.0
@@ -107,8 +107,9 @@ class PodContent:
         self._client = client
         self._services = services
         self._clock = clock
+        # By the pod's UID, then by kind and name; None for an object that does not exist.
         self._objects: dict[str, dict[tuple[str, str], Object | None]] = {}
-        # The objects of variables that a restart has read since.
+        # Newer versions that a restart has read; only environment variables use them.
         self._reread: dict[str, dict[tuple[str, str], Object | None]] = {}
         self._tokens: dict[str, dict[TokenSpec, Token]] = {}
         # Labels and annotations, as the volumes have them.
@@ -171,7 +172,7 @@ class PodContent:
         return pod._replace(volumes=self._mounted.get(pod.uid, ()))
 
     def _find_host_path(self, name: str, volume: VolumeFiles) -> None:
-        """Check or make it on the node, unless real containers get it from this machine."""
+        """Check or create a hostPath on the node, unless real containers get it from the host."""
         try:
             host_directory(volume.host_path, self._config.host_paths)
         except ContainerConfigError:
@@ -233,7 +234,7 @@ class PodContent:
     async def refresh(self, pods: Iterable[PodSpec]) -> None:
         """Read the ConfigMaps and Secrets of volumes again, and change the files of running pods.
 
-        So do changed labels and annotations.  Environment variables stay as they were.
+        Changed labels and annotations update the files too.  Environment variables do not change.
         """
         read: dict[tuple[str, str, str], Object | None] = {}
         for pod in pods:

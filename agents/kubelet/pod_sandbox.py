@@ -65,7 +65,10 @@ class PodSandbox:
         return max(self.backoff_left_s(), self._record.mount_try_at - self._now(), delay_s)
 
     async def create(self, pod: PodSpec, renew: Callable[[str], None]) -> bool:
-        """Return False after a failure; ``renew`` gets the ID if the pause process is signaled."""
+        """Set up the pod's volumes and create its sandbox; return False after a failure.
+
+        ``renew`` is called with the sandbox's ID if its pause process gets a signal.
+        """
         node = self._node
         complaint = complaint_of(node.plugin, node.config)
         if complaint is not None and not pod.host_network:

@@ -91,12 +91,12 @@ NODE_FILES: Final = ("/etc/hosts", "/etc/hostname", "/etc/resolv.conf")
 TARGET_ROOT: Final = "/proc/1/root"
 # Where the files of containers are on a node.
 DIRECTORY: Final = "var/lib/containers"
-# How long a command's output is waited for when it has exited: what it left in the background may
-# keep it open.
+# How long to wait for the output of a command that has exited: its background processes may keep
+# the pipes open.
 LAST_OUTPUT_S: Final = 1.0
-# How often a container with a limit is measured: a millisecond's work.
+# The interval at which a container with a memory limit is measured, which takes a millisecond.
 MEASURE_S: Final = 0.5
-# How often, and at which distance, processes are killed that may fork; then the kernel is stuck.
+# Processes can fork while they are killed, so the kill is repeated: this often, at this interval.
 KILLS: Final = 1000
 KILL_S: Final = 0.01
 # runc's exit codes for a command that cannot be executed, and for one that is not there.
@@ -250,15 +250,17 @@ class RealContainer(Container):
         if self._image.first_user == 0 and runs_as_root(self._rights["user"]):
             self.notice = ONE_USER
         self._environment = {**DEFAULT_ENV, **self.env}
+        # Descriptors that keep the image's layers from being removed.
         self._held: list[int] = []
         self._message = b""
         self._program: Started | None = None
         self._streams: Streams | None = None
-        # Numbers of its processes on this machine: the program's, and those of running commands.
+        # The host PIDs of the program and of the running exec commands.
         self._processes: dict[int, None] = {}
         self.shares_processes = shares_processes
-        # Whose PID namespace it has, see ``runner.py``; and its own mount namespace.
+        # The field ``processes`` of the runner's request; see ``runner.py``.
         self._pid_namespace: str | int = "shared" if shares_processes else "own"
+        # The inode of the mount namespace, which identifies the processes; 0 unless they run.
         self._mounts = 0
         # A descriptor of that namespace, if processes can outlive the first one.  Linux reuses the
         # inode number of a freed namespace, so it would come to select unrelated processes.
@@ -266,7 +268,7 @@ class RealContainer(Container):
         self._group: Path | None = None
 
     def join(self, target: Container) -> None:
-        """Be in the PID namespace of another container; that of a built-in one has no processes."""
+        """Use the target's PID namespace, unless it is built-in and so has no host processes."""
         if isinstance(target, RealContainer) and target._program is not None:
             self._pid_namespace = target._program.pid
 
@@ -451,7 +453,7 @@ class RealContainer(Container):
         await shielded(asyncio.get_running_loop().run_in_executor(None, os.close, held))
 
     def _clean_up(self) -> None:
-        """Leave nothing on the disk."""
+        """Release the image's layers and the streams, and remove the cgroup and the files."""
         for descriptor in self._held:
             os.close(descriptor)
         self._held = []
@@ -503,7 +505,7 @@ class RealContainer(Container):
             self._node.host_namespaces().kill(pid, number)
 
     def can_execute(self, word: str) -> bool:
-        """Whether a command is there turns out when it is started."""
+        """Return True: a missing command is detected only when it is started."""
         return True
 
     async def execute(

@@ -39,7 +39,7 @@ class VolumeFolder:
         self.update()
 
     def update(self) -> None:
-        """Write the files of the volume; those that it has no more go."""
+        """Write the volume's files, and delete the copies of those that it no longer has."""
         before, self._written = self._written, set()
         self._copy("/")
         for name in before - self._written:

@@ -63,15 +63,17 @@ class PodWorker:
         self.containers: dict[str, Container] = {}
         self.logs = PodLogs(node.pod_logs(pod), node.role.clock)
         self._node = node
-        # A sandbox whose network is gone.
+        # A sandbox whose network is gone, and the longest grace period that its containers get.
         self._lost_sandbox_id = ""
         self._lost_grace_s = math.inf
         self._wake = asyncio.Event()
         self._status = StatusSender(node, pod, record)
         self._notices = PodNotices(node.role, pod.key)
+        # Whether the Pod object is gone from the API server; ``pod.deleting`` precedes that.
         self._removed = False
         # Whether the node is going down, which ends all containers.
         self._is_halting = False
+        # By the name of each running container: the task with its exit code, and its prober.
         self._tasks: dict[str, asyncio.Task[int]] = {}
         self._probes: dict[str, asyncio.Task[None]] = {}
         # The containers that have passed a probe of their readiness.
@@ -405,7 +407,7 @@ class PodWorker:
         working = asyncio.ensure_future(work)
         working.add_done_callback(lambda _: self._wake.set())
         try:
-            # What is there already comes without a pause.
+            # Work that is already done returns without yielding to the loop.
             while not working.done() and not (self.pod.deleting or self._removed):
                 self._wake.clear()
                 await self._wake.wait()
@@ -447,7 +449,7 @@ class PodWorker:
             shown = EXIT_UNKNOWN if self._is_halting else code
             outcome = "deleted" if is_deleted else shown
             self._node.role.on_container(self.pod.key, container, outcome)
-        # With process 1 all others of its PID namespace end.
+        # The exit of process 1 kills the ephemeral containers in its PID namespace.
         for each in self.pod.ephemeral_containers:
             if each.target == name and each.name in self._tasks:
                 self.signal(each.name, "KILL")

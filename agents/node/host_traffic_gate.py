@@ -17,7 +17,7 @@ class HostTrafficGate:
     def __init__(self, shortcut: Shortcut) -> None:
         self._shortcut = shortcut
         self._kernel = shortcut.ns.kernel
-        # For the kernel's present configuration; a few for each peer.
+        # The results of ``passes`` by its arguments, valid for one generation of the kernel.
         self._verdicts: dict[tuple[int, int, int, int, bool], bool] = {}
         self._generation = -1
 

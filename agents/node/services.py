@@ -72,7 +72,7 @@ SYSTEM_PODS: Final = "system-pods"
 
 
 class Services:
-    """The daemons of one node; without a kubelet, only a router has one."""
+    """The daemons of one machine.  Without a kubelet it has none, except for a router's BIRD."""
 
     def __init__(
         self,
@@ -93,7 +93,7 @@ class Services:
         self._routes = RouteNotices((layer.main for layer in kernel.root.layers()), env)
         self._speaker = Speaker(config, kernel.root, platform.control)
         self.notices, self.links = env.notices, uplink.links
-        # By IP version, the last one that has programmed rules.
+        # By IP version, kube-proxy's last proxier that has programmed rules.
         self.proxiers: dict[int, Proxier] = {}
         self.processes = Processes()
         self.pods: NodeNetwork | None = None
@@ -103,6 +103,7 @@ class Services:
         # The ranges of pods as the network reports them, unless they are the cluster file's.
         self.network_ranges: Sequence[Prefix] = ()
         self.is_ready = False
+        # The daemons that have not reported their readiness yet.
         self.waiting_for = set(KUBERNETES if config.has_kubelet and config.runs_kubernetes else ())
         self.applied = Applied(env.clock)
         # Recreates the sandboxes with these IDs, whose addresses are no longer valid.

@@ -68,6 +68,7 @@ class NodeConfig:
 
     name: str
     topology: Topology
+    # The node's real address, and whether other nodes have the same one, with other ports.
     host: str
     shared_host: bool
     vxlan_port: int
@@ -97,6 +98,7 @@ class NodeConfig:
     machines: tuple[UnderlayEntry, ...] = ()
     # False: the node runs only the pod network's daemons, and the caller creates its pods.
     runs_kubernetes: bool = True
+    # The address and prefix length of docker0; None without that device.
     docker_bridge: tuple[int, int] | None = None
     # ``controlTraffic: emulated``: the node never uses the shortcut (``net/aio/shortcut.py``).
     emulates_control: bool = False
@@ -113,7 +115,7 @@ class NodeConfig:
     external_dns: bool | tuple[str, int] = False
     # Without one, the node gets faults only through its control socket.
     fault_store: FaultStore | None = None
-    # The others of ``nodes`` and ``machines`` are forks of the same process, so of one version.
+    # False for a separately started node, whose peers may be real VXLAN endpoints.
     has_local_peers: bool = True
     # In a cluster on many machines: the beginning of the real addresses of all its nodes, also of
     # later ones, and the directory in which the node lists its host ports for the gateway.
@@ -129,14 +131,14 @@ class NodeConfig:
     founders: frozenset[str] = frozenset()
     # How often the kubelet sends a heartbeat.
     heartbeat_s: float = 10.0
-    # Ports of the host that lead to the node.
+    # Ports of the host that are forwarded to the node.
     published: tuple[PublishedPort, ...] = ()
     # Files of its user's home, and images, that are there when it first boots.
     files: dict[str, str] = field(default_factory=dict)
     images: tuple[str, ...] = ()
-    # Pods may run the real images that are there; None if not.
+    # The directory of the real images that pods may run; None if they may run none.
     image_store: Path | None = None
-    # What is not there comes from registries.
+    # Images that the store lacks are pulled from registries.
     pulls_images: bool = False
     # Containers whose image is unavailable run a stand-in.
     has_stand_ins: bool = False
@@ -146,7 +148,7 @@ class NodeConfig:
     host_paths: tuple[str, ...] = ()
     # It joins when cluster DNS is on other nodes.
     joins_last: bool = False
-    # The access of programs that are other users than the kubelet, by their names.
+    # The kubeconfigs of the programs that do not use the kubelet's; see ``kubeconfig_of``.
     others: Mapping[str, KubeConfig] = field(default_factory=dict)
     # The kubeconfig of the cluster's user, which the machine's own is made from.
     admin_kubeconfig: Path | None = None

@@ -22,7 +22,9 @@ class PolicyTable:
     def __init__(self, linux: NetNs, layout: Layout) -> None:
         self.layout = layout
         self._netfilter = linux.netfilter.of(layout.version)
+        # The rules in the kernel; None if there are none, or if they are unknown.
         self._applied: Rules | None = None
+        # Whether the kernel may have chains to remove, even if ``_applied`` is None.
         self._has_written = False
 
     def apply(self, rules: Rules) -> None:

@@ -86,7 +86,7 @@ class NodePorts:
         self._published: list[Listener] = []
         # Why a port is not open, if that has already been logged.
         self._reported: dict[tuple[str, int], str | None] = {}
-        # Ports that are open at another number.
+        # The host's port for each privileged port that was moved by UNPRIVILEGED_OFFSET.
         self._moved: dict[tuple[str, int], int] = {}
         self._relays = Relays(log)
         self._sockets = HostSockets(boundary.loop)
@@ -111,7 +111,7 @@ class NodePorts:
         self._changed.set()
 
     def real_port(self, protocol: str, port: int) -> int:
-        """The port of the host that leads to one of the node; 0 if it is not open."""
+        """Return the host's port that is forwarded to a port of the node; 0 if it is not open."""
         key = (protocol, port)
         return self._moved.get(key, port) if key in self._listeners else 0
 

@@ -1,7 +1,8 @@
 """Runs the containers of networks' upstream manifests that are not those of system pods.
 
-Only those of the network that runs start, as placeholders for work that the cluster does.  One that
-corresponds to a built-in daemon has that daemon's probes.  The others have no probes.
+The cluster already does their work, so they are placeholders.  A pod that starts would suggest that
+its network is in use, so only the containers of the running network start.  A placeholder for a
+built-in daemon has that daemon's probes; the other placeholders have none.
 """
 
 from __future__ import annotations

@@ -76,6 +76,7 @@ class SystemPods:
         self._faults = faults
         programs = self._programs = faults.programs
         self._network = network
+        # kube-proxy's DaemonSet, followed by the pod network's if it has one.
         self.systems = system_pods(config.pod_network, config.proxy_mode, config.era)
         # The settings of kube-proxy's next start, for each IP version.
         self.proxies = self._first_proxies = proxies

@@ -41,7 +41,8 @@ FORWARDED: Final = ("PREROUTING", "FORWARD", "POSTROUTING")
 _DISCOVERY_HOP_LIMIT: Final = 255
 _NEW_CONNECTIONS: Final = ("--ctstate NEW", "--state NEW")
 _TABLES: Final = ("raw", "mangle", "filter")
-# Address ranges of the rules that are tried, after an address for documentation that none names.
+# ``blocks_every_peer`` tries at most this many addresses: first a documentation address, which
+# rules are unlikely to name, and then examples of the ranges that they do name.
 MAX_PEERS: Final = 256
 _STRANGERS: Final = {4: parse_address("192.0.2.77"), 6: parse_address("2001:db8:77::77")}
 
@@ -87,8 +88,9 @@ class BlockingRule(NamedTuple):
     spec: RuleSpec | None
     version: int = 4
     owner: RuleOwner = RuleOwner.USER
-    # Whether it ends a list of allowed traffic; if so, the number of a rule.
+    # Whether it is the default deny at the end of an allow list.
     is_default: bool = False
+    # The position of a default deny in its chain, from 1; 0 for a policy and for other rules.
     number: int = 0
 
     @property

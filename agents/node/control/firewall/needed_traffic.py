@@ -39,13 +39,16 @@ _SERVERS: Final = {"controlplane": ("the API server", "api"), "etcd": ("etcd", "
 
 
 class _Need(NamedTuple):
-    """Traffic between this node and ``peers``; ``role`` says which end starts it."""
+    """Traffic between this node and ``peers``; see ``Blocked`` for the other fields."""
 
     purpose: str
     affects: str
     protocol: str
     port: int
+    # The node's part: "client", "server", "peer" or "tunnel" (either end may start), "translated"
+    # (the server of a node port), or "" for forwarded packets.
     role: str
+    # Their names, by address.
     peers: Mapping[int, str]
     session: str = ""
     # Those of ``peers`` with which the daemon is configured to talk; None if it may need any.

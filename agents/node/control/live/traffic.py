@@ -66,7 +66,7 @@ class Meter:
         self._counts: dict[_Key, Counter[str]] = defaultdict(Counter)
         # When each half-closed connection counts as abandoned; None once it has been counted.
         self._deadlines: dict[Connection, float | None] = {}
-        # The counters of each connection when it was last read; 0 if it is newer than that.
+        # Each connection's packets, bytes and reply packets at the last reading; zeros if newer.
         self._seen = {each.ident: _totals(each) for each in self._connections()}
         self._daemons = {(each.protocol, each.port) for each in config.pod_network.traffic()}
         self._daemons |= {("tcp", KUBELET_PORT), *(("tcp", each.port) for each in config.relays)}

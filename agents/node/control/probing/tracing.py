@@ -47,8 +47,8 @@ MAX_COLLECTED_STEPS: Final = 8192
 MAX_PROBES_WITH_MTUS: Final = 256
 # How long a trace or a connection outlives its probe's timeout, if the caller has gone.
 LEASE_S: Final = 60.0
-# Probes go one after another, so that they do not delay each other, until one has no response
-# within HEAD_START_S, or IN_TURN_S have passed; then the others go together.
+# Probes are sent sequentially, so that they do not delay each other, until one has no response
+# within HEAD_START_S, or IN_TURN_S have passed; then the rest are sent concurrently.
 HEAD_START_S: Final = 0.25
 IN_TURN_S: Final = 1.5
 

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.kernel import Kernel
     from podwire.emulator.net.stack.netns import NetNs
 
-# A program waits 10 s for a pod that is just being started: so long it can take on a busy machine.
+# A program waits up to 10 s for the sandbox of a starting pod, which a busy host can need.
 SANDBOX_POLLS: Final = 500
 POLL_S: Final = 0.02
 RESOLV_CONF: Final = "/etc/resolv.conf"
@@ -45,7 +45,7 @@ CREDENTIALS: Final = struct.Struct("iII")
 
 
 class ProgramEnvironment(NamedTuple):
-    """Where a program runs, and the files of the host that are others there."""
+    """Where a program runs; ``files`` replace the host's files at the same paths."""
 
     ns: NetNs
     hostname: str
@@ -75,11 +75,11 @@ class JoinedPrograms:
     ) -> None:
         """Serve one program: ``{"pod"}`` is ``namespace/name``, or "" for the node itself.
 
-        It is answered with ``hostname``, ``files``, and the descriptors of the user and the network
-        namespace; with ``missing`` if the pod is not on this node; or with ``error``.  When the
-        network is removed, ``gone`` follows.  A program that ``owns`` its pod takes it along,
-        however it exits.  One that ``keeps`` a pod, given by its UID, runs the program of its first
-        container, or of the ``container`` that ``rule`` has selected; see ``host_containers.py``.
+        The response has ``hostname``, ``files``, and the descriptors of the user and the network
+        namespace; or ``missing`` if the pod is not on this node; or ``error``.  When the network is
+        removed, ``gone`` follows.  If the program ``owns`` its pod, any exit deletes the pod.  A
+        client that ``keeps`` a pod, given by its UID, runs the program of its first container, or
+        of the ``container`` that ``rule`` has selected; see ``host_containers.py``.
         """
         pod, keeps = call.param("pod", str), call.param("keeps", str, "")
         kubelet = self._kubelet()
@@ -119,7 +119,7 @@ class JoinedPrograms:
             await kubelet.delete_pod(*pod.split("/", 1))
 
     def _joiners_of(self, pod: str, worker: PodWorker | None) -> list[int] | None:
-        """Return the list that tells a program from the others in the node's network, if any."""
+        """Return the list for the client's PID; None if the pod has a dedicated network."""
         if not pod:
             return self._node_joiners
         return worker.joiners if worker is not None and worker.pod.host_network else None

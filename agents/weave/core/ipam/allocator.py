@@ -94,6 +94,7 @@ class Allocator(Holdings):
         # What waits for an address, and claims that wait for its owner.
         self.waiting: list[Allocation] = []
         self.claims: list[Claim] = []
+        # The requests of ``prime``, which wait for the first ring.
         self._primes: list[Request] = []
         # Ranges requested from an owner, until it donates, denies the request, or times out.
         self._requested: set[AddressRange] = set()
@@ -243,7 +244,7 @@ class Allocator(Holdings):
         ip = request.address.ip
         holder = self.holder(ip)
         if ip not in self.pool:
-            # Its owner is another peer, which is trusted to know what to do with it.
+            # The ring does not cover this address, so no peer is asked for it.
             if holder not in (None, request.ident):
                 request.finish(AddressError(f"address {format_ip(ip)} already in use by {holder}"))
             elif holder is None:
@@ -376,7 +377,7 @@ class Allocator(Holdings):
         self._send(peer, UnicastKind.RING_UPDATE, self.full_state())
 
     def announce(self) -> None:
-        """Broadcast a change; the caller has already stored it on disk."""
+        """Store the state on disk, and then broadcast it."""
         self._store()
         self._mesh.broadcast(self.full_state())
 

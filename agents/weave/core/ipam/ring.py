@@ -43,7 +43,9 @@ class Ring:
         """``peer`` is the one that has this copy."""
         self.addresses = addresses
         self._peer = peer
+        # Sorted by token; empty until the first ring is founded or received.
         self.entries: list[Entry] = []
+        # The peers that divided the first ring.  Rings with different seeds do not merge.
         self.seeds: tuple[int, ...] = ()
 
     def state(self) -> RingState:
