@@ -68,6 +68,9 @@ class _SysOfAiohttp:
 
 @functools.cache
 def _adapt_aiohttp() -> None:
-    """This is never undone, because it has no effect outside a ``PortableOrderLoop``."""
+    """Give aiohttp a ``sys`` that disables its eager tasks in the portable order.
+
+    This is never undone, because it has no effect outside a ``PortableOrderLoop``.
+    """
     for name in _EAGER_MODULES:
         vars(importlib.import_module(f"aiohttp.{name}"))["sys"] = _SysOfAiohttp()

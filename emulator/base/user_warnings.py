@@ -53,7 +53,7 @@ def issue_warning(
 
 
 def defer_warning(text: str) -> None:
-    """Keep a warning for the enclosing ``deferred_warnings``; without one, no user has asked."""
+    """Keep a warning for the enclosing ``deferred_warnings``; outside such a block, drop it."""
     if (texts := _DEFERRED.get()) is not None and len(texts) < MAX_DEFERRED:
         texts.append(text)
 

@@ -20,6 +20,7 @@ class SentFlow(TypedDict):
     client: str
     server: str
     port: int
+    # The address and port that the client has connected to, before NAT.
     dialed: str
     dialed_port: int
     # Whether the sender is the server, and the key of its pod or "".

@@ -139,10 +139,12 @@ class CaptureChunk(TypedDict):
 class PlannedProbe(TypedDict):
     """A packet to trace, with the random identifiers by which all nodes recognize it."""
 
+    # "tcp", "udp" or "icmp".
     kind: str
     src: str
     dst: str
     port: int
+    # The identifiers, such as a sequence number and a part of the payload; see ``TraceFilter``.
     number: int
     ident: int
     token: bytes
@@ -184,6 +186,7 @@ class LookupOutcome(TypedDict):
 class RequestOutcome(TypedDict):
     """The result of an HTTP request; ``status`` is 0 without a response."""
 
+    # "ok", "refused", "timeout", "tls-error", or "http-error", which includes a status from 500 on.
     result: str
     text: str
     status: int
@@ -355,6 +358,7 @@ class TcpEnd(TypedDict):
 
     netns: str
     key: list[int | str]
+    # Whether the socket belongs to each side of the link fault that ``tcp_ends`` was given.
     is_near: bool
     is_far: bool
     # Its connection has been reset silently.

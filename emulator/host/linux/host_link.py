@@ -98,7 +98,7 @@ class HostLink(LocalDelivery):
         self._on_closed()
 
     def close(self) -> None:
-        """The emulated namespace is being deleted."""
+        """Disconnect the link and close the emulated sockets, when their namespace is deleted."""
         self.unplug()
         self._ns.sockets.close()
 
@@ -154,13 +154,13 @@ class HostLink(LocalDelivery):
             self._ns.sockets.reclaim(*port)
 
     def icmp_echo_reply(self, packet: Packet) -> None:
-        """Both sides get it: each knows its own identifiers."""
+        """Deliver an echo reply to both sides: only each side knows its own identifiers."""
         self._ns.sockets.icmp_echo_reply(packet)
         if self._may_pass(packet):
             self._pass_on(packet)
 
     def icmp_error(self, packet: Packet) -> None:
-        """Both sides get it: each knows what it has sent."""
+        """Deliver an ICMP error to both sides: only each side knows what it has sent."""
         self._ns.sockets.icmp_error(packet)
         if self._may_pass(packet):
             self._pass_on(packet)
@@ -170,7 +170,7 @@ class HostLink(LocalDelivery):
         self._write(data)
 
     def _may_pass(self, packet: Packet) -> bool:
-        """Each side has a separate ::1."""
+        """Return whether the real side can have a packet's destination; it has a separate ::1."""
         return packet.dst <= IP_MAX or (self._has_ipv6 and packet.dst != LOOPBACK6)
 
     def _pass_on(self, packet: Packet) -> Drop | None:
@@ -230,7 +230,7 @@ class HostLink(LocalDelivery):
         oif = device if destination > IP_MAX and needs_scope(destination) else ""
         drop = self._ns.output(data, gso_size=gso_size, oif=oif)
         if drop is not None and drop.icmp is not None:
-            # An emulated socket gets an errno; of ICMP the real kernel makes the same.
+            # An emulated socket would get an errno.  The host's kernel derives it from ICMP.
             family = family_of(source)
             quoted = data[: family.max_error_length - family.header_len - icmpv4.HEADER_LEN]
             message = icmpv4.error(*family.icmp_errors[drop.icmp], quoted, mtu=drop.mtu)

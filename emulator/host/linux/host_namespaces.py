@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.netns import NetNs
 
 NIC: Final = "eth0"
-# How often changed addresses and routes are taken over: a node's change when others join.
+# The interval for copying changed addresses and routes to the host, as when another node joins.
 FOLLOW_S: Final = 0.5
 NO_IPV6: Final = "the host's kernel has no IPv6, so real programs have only IPv4"
 
@@ -66,7 +66,7 @@ class HostNamespace:
 
 
 class HostNamespaces:
-    """All of one kernel, and the runner that owns them; it runs while there are any."""
+    """The host namespaces of one kernel, and their runner, which runs only while there are any."""
 
     def __init__(self, kernel: Kernel, log: logging.Logger, links: Sequence[str] = ()) -> None:
         """``links`` are the interfaces of a machine that a real routing daemon may run."""
@@ -77,11 +77,11 @@ class HostNamespaces:
         self._host_namespaces: dict[str, HostNamespace] = {}
         self._lock = asyncio.Lock()
         self._runner: RunnerClient | None = None
-        # Whether one is being made, which needs the runner.
+        # Whether a namespace is being created, which keeps the runner alive.
         self._is_making = False
         self._timer: asyncio.TimerHandle | None = None
         self._generation = 0
-        # Of the programs that were started.
+        # The exit codes of started programs, by the runner's PIDs.
         self._exits: dict[int, asyncio.Future[int]] = {}
 
     @property
@@ -269,7 +269,7 @@ class HostNamespaces:
             self._runner.close()
 
     def _runner_ended(self) -> None:
-        """Without it no real program of the node has a network: the links are disconnected."""
+        """Report the runner's programs as killed, and disconnect the links of all namespaces."""
         self._runner = None
         exits, self._exits = self._exits, {}
         for ended in exits.values():
@@ -293,7 +293,7 @@ class HostNamespaces:
         self._timer = asyncio.get_running_loop().call_later(FOLLOW_S, self._follow)
 
     def _follow(self) -> None:
-        """Take changes of the emulated interfaces over."""
+        """Copy changes of the emulated interfaces to the host namespaces."""
         if self._generation != self._kernel.generation and self._runner is not None:
             self._generation = self._kernel.generation
             for host_ns in self._host_namespaces.values():

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 NAME_SERVICES: Final = ("/run/systemd/resolve", "/run/nscd", "/run/avahi-daemon")
 # What others send to this process is meant for the program.
 FORWARDED: Final = (signal.SIGTERM, signal.SIGHUP, signal.SIGUSR1, signal.SIGUSR2, signal.SIGCONT)
-# Ctrl-C and Ctrl-\\ reach the program anyway, and are its own affair.
+# The terminal also sends these to the program, so this process ignores them.
 TERMINAL_SIGNALS: Final = (signal.SIGINT, signal.SIGQUIT)
 # Python ignores these; programs do not expect that.
 PYTHON_IGNORES: Final = (signal.SIGPIPE, signal.SIGXFSZ)
@@ -39,7 +39,7 @@ NOT_EXECUTABLE, NOT_FOUND = 126, 127
 GRACE_MS: Final = 2000
 SCRATCH: Final = "/tmp"
 SERVICE_ACCOUNT: Final = "/var/run/secrets/kubernetes.io/serviceaccount"
-# Proxies of the host are out of reach in there.
+# The host's proxies are unreachable from the emulated network.
 PROXIES: Final = ("http_proxy", "https_proxy", "all_proxy", "ftp_proxy")
 
 

@@ -13,10 +13,12 @@ SOCK_SEQPACKET socket:
     sandbox         name, hostname,    the link and the network namespace, as descriptors
                     interface
     follow          name, interface    the interface has other addresses, routes or another MTU
+    add_device      name, interface    the link of a router's further device, as a descriptor
+    follow_router   name, device       like ``follow``, for one device of a router
+    watch_routes    name               {"numbers"}: the devices' indexes; two netlink sockets
     end             name
     run             sandbox, argv,     {"pid", "process"}: its PID here, and on the host; the
-                                       terminal's master if it has a "tty"
-                    env, cwd, tty,
+                    env, cwd, tty,     terminal's master if it has a "tty"
                     root, mounts; the standard streams as descriptors
                     With image and rights, see ``image_roots.py`` and ``confinement.py``, it is a
                     program of a container image.  Its "processes" are its "own" (the default),
@@ -97,7 +99,7 @@ class Sandbox:
         self.pids = -1
 
     def close(self) -> None:
-        """Give them up."""
+        """Close the namespaces' descriptors, and kill the pause process."""
         for descriptor in self.namespaces.values():
             os.close(descriptor)
         if self.pause:
@@ -114,9 +116,9 @@ class Runner:
         self._living = living
         self._home = {kind: own_namespace(kind) for kind in SANDBOX_KINDS}
         self._home_pids = own_namespace("pid")
-        # The descriptors of started programs, by their numbers.
+        # The pidfds of the child processes, by PID.
         self._programs: dict[int, int] = {}
-        # Those of them that were not requested.
+        # The PIDs of pause processes, whose exits are not reported to the node.
         self._pauses: set[int] = set()
         self._events = select.poll()
         self.sandboxes: dict[str, Sandbox] = {}
@@ -347,7 +349,7 @@ class Runner:
 
 
 def _number_outside(descriptor: int) -> int:
-    """The number that the machine's /proc, which the runner sees, has for a process."""
+    """Return the host's PID for a pidfd; the runner still sees the host's /proc."""
     with open(f"/proc/self/fdinfo/{descriptor}") as file:
         fields = dict(line.split(":", 1) for line in file)
     return int(fields["Pid"])
@@ -371,7 +373,7 @@ def main(descriptor: int) -> NoReturn:
     This process becomes the one outside.
     """
     for number in (signal.SIGINT, signal.SIGHUP, signal.SIGTERM):
-        signal.signal(number, signal.SIG_IGN)  # its end is the node's
+        signal.signal(number, signal.SIG_IGN)  # it exits when the node does
     calls.prctl(calls.PR_SET_CHILD_SUBREAPER, 1)
     living_out, living_in = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
     adopted_out, adopted_in = os.pipe()
@@ -406,11 +408,11 @@ def _found(
     status = 1
     try:
         os.close(adopted_in)
-        # Until the process outside is the parent, whose end must be this one's.
+        # Wait until the outside process has adopted this one, so that its exit kills the runner.
         os.read(adopted_out, 1)
         calls.prctl(calls.PR_SET_PDEATHSIG, signal.SIGKILL)
         calls.mount("none", "/", flags=calls.MS_REC | calls.MS_SLAVE)
-        # Nor can containers look into its forks, whatever capabilities they were given.
+        # Containers cannot inspect the runner's forks then, whatever their capabilities are.
         calls.prctl(calls.PR_SET_DUMPABLE, 0)
         Runner(node, living).serve(first_user)
         status = 0
@@ -421,9 +423,10 @@ def _found(
 
 
 def _limit_processes() -> None:
-    """Set before the user namespace is made, the limit holds for all in it together.
+    """Limit the processes of the node's real programs; call it before creating the user namespace.
 
-    The kernel compares it with all that the user runs on the host.
+    The limit then applies to all processes in that namespace together.  The kernel compares it with
+    everything that the user runs on the host, so the current number of tasks is added.
     """
     with open("/proc/loadavg") as file:
         running = int(file.read().split()[3].partition("/")[2])

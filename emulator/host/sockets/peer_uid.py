@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 _NETLINK_SOCK_DIAG: Final = 4
 # An answer about one socket has about 200 bytes.
 MAX_REPLY: Final = 4096
-# From this version on the user of a closed socket is known; before, all are root's.
+# From this Linux version on, a closed socket keeps its owner; earlier ones report root.
 _REPORTS_CLOSED: Final = (6, 18)
 # How many rejected clients get an explanation concurrently, and how long each may take.
 MAX_REJECTED: Final = 32
@@ -59,7 +59,7 @@ REJECTED_S: Final = 2.0
 
 def _find_with_netlink(protocol: int, first: Endpoint, second: Endpoint) -> SocketRecord | None:
     kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK
-    # Opened each time: it costs less than the answer, and no late one can be mistaken.
+    # A new socket costs less than the query, and cannot receive the reply to an earlier one.
     with socket.socket(socket.AF_NETLINK, kind, _NETLINK_SOCK_DIAG) as netlink:
         netlink.send(emit_query(protocol, first, second))
         # The kernel has answered before send returns.

@@ -38,10 +38,10 @@ MAX_GENERATED_BASE: Final = 58
 # Sum over all annotations of an object (TotalAnnotationSizeLimitB).
 MAX_ANNOTATION_BYTES: Final = 256 * 1024
 
-# Characters of key and value up to which it is remembered that a label is right.
+# The validation of a label is cached only up to this many characters of key and value.
 _USUAL_LABEL: Final = 128
 
-# Those without a domain that objects of built-in kinds may have (IsStandardFinalizerName).
+# The finalizers without a domain that built-in kinds may have (IsStandardFinalizerName).
 _FINALIZERS: Final = ("kubernetes", "orphan", "foregroundDeletion")
 
 
@@ -192,7 +192,7 @@ def port_name(name: str) -> list[str]:
 
 
 def http_header_name(name: str) -> list[str]:
-    """The name of an HTTP header in a probe or a lifecycle hook."""
+    """What is wrong with the name of an HTTP header in a probe or a lifecycle hook."""
     if re.fullmatch(r"[-A-Za-z0-9]+", name):
         return []
     return [

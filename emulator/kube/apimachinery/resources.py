@@ -199,7 +199,7 @@ class Strategy(NamedTuple):
     admit: Callable[[Object, Lister, random.Random], None] = _nothing
     # (new, old, lister): rejects (StatusError 403) a valid update in the same way.
     admit_update: Callable[[Object, Object, Lister], None] = _nothing
-    # (new object, user): writes who has asked for it.
+    # (new object, user): records the requesting user in the object.
     note_user: Callable[[Object, Object], None] | None = None
     # Whether a schema defines the kind: nulls may be values, and a status has to fulfil it, too.
     has_schema: bool = False
@@ -211,7 +211,7 @@ class Strategy(NamedTuple):
     types: Callable[[], Shapes] | None = None
     # The fields of an object that its schema does not have, as keys and indexes.
     unknown_fields: Callable[[Object], tuple[tuple[str | int, ...], ...]] = _no_paths
-    # Whether metadata.generation counts the changes of what is wanted.
+    # Whether metadata.generation counts the changes of the desired state.
     has_generation: bool = False
     # Whether it also counts changes of annotations, which the kind's controller passes on.
     counts_annotations: bool = False
@@ -239,7 +239,7 @@ class Strategy(NamedTuple):
     orphan_warning: str = ""
     # Names that cannot be deleted.
     immortal: tuple[str, ...] = ()
-    # (object, the seconds asked for): how long a deleted object has to end; None for no time.
+    # (object, requested seconds): the grace period of a deletion; None if the kind has none.
     grace_period_s: Callable[[Object, int | None], int] | None = None
     # Changes an object whose deletion has to wait.
     prepare_for_delete: Callable[[Object], None] = _nothing
@@ -254,7 +254,7 @@ class Strategy(NamedTuple):
     caches_writes: bool = False
     # Whether the objects are what nodes measure at the time of the request.
     is_measured: bool = False
-    # The answer to a kind that is not stored: the status of what was asked.
+    # (request, user): computes the status of a kind that is not stored, such as a review.
     review: Callable[[Object, User], Object] | None = None
     # Returns labels that selectors match although the object does not store them.
     implied_labels: Callable[[Object], dict[str, str]] | None = None
@@ -276,9 +276,11 @@ class ResourceType(NamedTuple):
     subresources: tuple[Subresource, ...] = ()
     # The type in ``shapes``, ``apps.v1.Deployment``; "" where upstream has none.
     schema: str = ""
+    # The directory in etcd, if it is not ``plural``; see ``directory``.
     storage: str = ""
     printer: Printer = NAME_AND_AGE
     singular_name: str = ""
+    # The apiVersion that objects get in etcd if there is no ``to_storage``; "" keeps theirs.
     storage_version: str = ""
     other_versions: tuple[OtherVersion, ...] = ()
     # None where this version is the one that is stored.

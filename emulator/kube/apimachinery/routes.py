@@ -29,7 +29,10 @@ _OF_NAMESPACES: Final = ("status", "finalize")
 
 
 class Route(NamedTuple):
-    """``namespace`` is "" for cluster-wide requests, and ``name`` for collections."""
+    """A request's verb and target.
+
+    ``namespace`` is "" for a cluster-wide request, and ``name`` is "" for a collection.
+    """
 
     verb: str
     group: str

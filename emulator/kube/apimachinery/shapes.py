@@ -36,7 +36,7 @@ SCALARS: Final[dict[str, tuple[str, tuple[type, ...]]]] = {
     "x": ("object", (dict, list, str, int, float, bool)),
 }
 
-# Most values are strings, and most of the others booleans: they are right if they have this type.
+# The fast path of strict.py: most values are strings or booleans, whose type is their only check.
 EXACT: Final[dict[str, type]] = {"s": str, "b": bool}
 _ZEROS: Final[dict[str, Any]] = {
     "s": "", "i": 0, "I": 0, "b": False, "n": 0, "y": "", "o": 0, "q": "0",
@@ -88,7 +88,7 @@ class TypeShape:
         self._data = data
         self._cache: dict[str, FieldShape] = {}
         self.codes: dict[str, str] = data["f"]
-        # The type that makes a field's value right without a further look, None if there is none.
+        # By field, the Python type that makes a value valid without further checks, or None.
         self.exact = {field: EXACT.get(code) for field, code in self.codes.items()}
         for field in DISABLED_FIELDS.get(name, ()):
             self.exact.pop(field, None)

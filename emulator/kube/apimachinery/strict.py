@@ -40,11 +40,10 @@ MAX_STRICT_ERRORS: Final = 100
 # Values of one document.  A parser holds the interpreter for some 30 ms to read so many, and all
 # threads wait.  The largest definitions of custom resources have 40,000; upstream has no limit.
 MAX_VALUES: Final = 100_000
-# Specs of pods that were found right as they are: those of a workload are all the same.  Longer
-# ones are looked at each time.
+# The limits of the cache of valid pod specs, which helps because a workload's pods have equal ones.
 MAX_KNOWN_SPECS: Final = 16
 MAX_KNOWN_SPEC_BYTES: Final = 8 * 1024
-# Timestamps that were found right: those of the last seconds occur in many writes.
+# The size of the cache of valid timestamps: those of the last seconds occur in many writes.
 MAX_KNOWN_TIMES: Final = 256
 _CLOCK: Final = r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d"
 _ZONE: Final = r"(Z|[+-]\d\d:\d\d)"
@@ -133,9 +132,9 @@ def load_patch(data: bytes) -> Any:
 
 
 def _as_written(data: bytes) -> Any:
-    """A document as programs write it, None for others.
+    """Parse a document with the fast decoder; return None if the result may be inexact.
 
-    If it is written again as it came, it has no key twice and no number that had to be rounded.
+    A value that encodes to the same bytes had no duplicate key, and no number was rounded.
     """
     try:
         value = fast_json.loads(data)
@@ -145,7 +144,7 @@ def _as_written(data: bytes) -> Any:
 
 
 def _parse(data: bytes, pairs: Callable[[list[tuple[str, Any]]], Any] | None = None) -> Any:
-    """What only Python's decoder takes: halves of characters, large integers, deep nesting."""
+    """Parse with Python's decoder, which takes lone surrogates, large integers, deep nesting."""
     return json.loads(
         data, object_pairs_hook=pairs, parse_constant=_no_constant, parse_float=_finite
     )
@@ -329,7 +328,7 @@ def _check_time(text: str, code: str) -> None:
 
 
 def _check_base64(text: str) -> None:
-    """Go's decoder: newlines are skipped, everything else has to be in its place."""
+    """Raise DecodeError for invalid Base64; like Go's decoder, skip only newlines."""
     plain = text.replace("\r", "").replace("\n", "")
     try:
         base64.b64decode(plain, validate=True)

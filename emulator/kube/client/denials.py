@@ -21,7 +21,7 @@ class Denial(NamedTuple):
 
 
 async def recent_denials(client: RestClient) -> list[Denial]:
-    """Return them, the latest last; a real API server has none."""
+    """Return the recent denials, the latest last; a real API server has none."""
     response = await client.raw("GET", DENIALS_PATH)
     if response.status != 200:
         return []

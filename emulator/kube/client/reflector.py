@@ -74,7 +74,7 @@ class Reflector:
         self.relists = 0
         """Lists made so far, the first included."""
         self._failing = False
-        # The client's count at the last list.
+        # ``RestClient.replacements`` at the last list.
         self._replacements = 0
 
     @property
@@ -86,7 +86,7 @@ class Reflector:
         return self._replacements != self._client.replacements
 
     async def run(self) -> None:
-        """Never returns; failures to reach the server are logged and tried again."""
+        """List and watch until cancelled; failures are logged and retried."""
         listed = False
         while True:
             try:

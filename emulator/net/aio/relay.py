@@ -75,7 +75,7 @@ class Relays:
         protocol.connection_made(accepted)
 
     def cancel(self) -> None:
-        """End all of them."""
+        """Close all relayed connections."""
         for accepted in [*self._open]:
             accepted.close()
 

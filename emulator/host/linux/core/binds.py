@@ -9,10 +9,12 @@ FROM_IMAGE: Final = ""
 
 
 class Bind(NamedTuple):
-    """A file or folder of the host, or what is ``below`` it; ``group`` gets it if not -1."""
+    """A file or directory of the host, mounted at ``path`` in a container."""
 
     source: str
+    # A path within ``source``, such as a subPath, which is mounted instead; "" or "/" for none.
     below: str
     path: str
     read_only: bool
+    # The pod's ``fsGroup``, which gets access to the files; -1 for none.
     group: int = -1

@@ -108,7 +108,7 @@ def filter_of(machine: str, *, pretends: bool) -> list[Instruction]:
     results = [(numbers[column], EPERM) for numbers in DENIED.values()]
     if pretends:
         results += [(numbers[column], 0) for numbers in PRETENDED.values()]
-    # libc then uses clone, whose flags can be seen.
+    # A filter cannot read clone3's flags, which are in memory.  On ENOSYS, libc uses clone.
     results.append((CLONE3[column], ENOSYS))
     made = [
         Instruction(LOAD, 0, 0, ARCH),
@@ -150,5 +150,5 @@ def chown_filter_of(machine: str) -> list[Instruction]:
 
 
 def packed(instructions: list[Instruction]) -> bytes:
-    """They as Linux reads them."""
+    """Return the instructions as an array of ``struct sock_filter``."""
     return b"".join(struct.pack("=HBBI", *each) for each in instructions)

@@ -59,7 +59,7 @@ def look_up(name: str, passwd: str | None) -> Lookup:
 
 
 def _row(text: str, name: str, fields: int) -> list[str] | None:
-    """The line of a name or number."""
+    """Return the fields of the first valid line that has this name or numeric ID, or None."""
     for line in text.splitlines():
         row = line.split(":")
         numbers = row[2:4] if fields > 3 else row[2:3]

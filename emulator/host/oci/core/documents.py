@@ -122,7 +122,7 @@ class Manifest(NamedTuple):
 
 
 def is_index(document: dict[str, Any]) -> bool:
-    """Whether it lists manifests, one a platform."""
+    """Return whether a document is an index, which lists a manifest for each platform."""
     return "manifests" in document
 
 

@@ -41,7 +41,7 @@ MAX_REPORTED: Final = 256
 
 
 class PeerAdmission(NamedTuple):
-    """``uid`` is the user at the other end; None if the host does not report one."""
+    """The decision about a peer; ``uid`` is its user, or None if the host does not report one."""
 
     admitted: bool
     uid: int | None = None
@@ -82,10 +82,10 @@ def authorize_remote(address: str, peers: tuple[Prefix, ...] | None) -> PeerAdmi
 
 
 def owner_of(record: SocketRecord | None, *, reports_closed: bool) -> int | None:
-    """The user whose socket it is.
+    """Return the UID of a socket's owner, or None if it is unknown.
 
-    A closed one has no inode.  Only if the kernel ``reports_closed`` ones' users, user 0 is root
-    then, and only until its FIN is acknowledged.
+    A closed socket has no inode, and its UID 0 may be a placeholder.  It means root only if the
+    kernel ``reports_closed`` sockets' owners, and only until the socket's FIN is acknowledged.
     """
     if record is None:
         return None
@@ -149,7 +149,7 @@ class Sources:
         self._known: dict[tuple[str, int], tuple[bool, float]] = {}
 
     def find(self, source: tuple[str, int], *, now: float) -> bool | None:
-        """Whether a source was let in; None: ask again."""
+        """Return whether a source was admitted; None if no current decision is cached."""
         found = self._known.get(source)
         return None if found is None or found[1] <= now else found[0]
 

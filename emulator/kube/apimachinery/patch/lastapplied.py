@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
 ANNOTATION: Final = "kubectl.kubernetes.io/last-applied-configuration"
-# The only field manager that is meant.
+# The only field manager to which the migration applies.
 KUBECTL: Final = "kubectl"
 
 

@@ -36,7 +36,7 @@ def _storage_versions(obj: Object) -> list[str]:
 
 
 def _prepare_for_create(obj: Object) -> None:
-    """A definition is served as soon as it is stored; its name keeps it apart from all others."""
+    """Mark a new definition as established, since it is served as soon as it is stored."""
     at = obj["metadata"]["creationTimestamp"]
     spec = obj["spec"]
     conditions = [

@@ -28,7 +28,7 @@ _COMMUNITY: Final = (".k8s.io", ".kubernetes.io")
 
 
 def check_spec(spec: Object) -> list[FieldError]:
-    """Everything but the versions' schemas."""
+    """Validate a definition's spec, except for the versions' schemas."""
     out = _check_group(str(spec.get("group") or ""))
     out += fe.required_one_of("spec.scope", spec.get("scope"), _SCOPES)
     versions = items(spec, "versions")
@@ -56,7 +56,7 @@ def check_spec(spec: Object) -> list[FieldError]:
 
 
 def check_approval(obj: Object) -> list[FieldError]:
-    """Groups of the Kubernetes project want a word about their review."""
+    """Require the approval annotation for a group in k8s.io or kubernetes.io."""
     if not f".{dig(obj, 'spec', 'group')}".endswith(_COMMUNITY):
         return []
     where = f"metadata.annotations[{_APPROVAL}]"
@@ -72,7 +72,7 @@ def check_approval(obj: Object) -> list[FieldError]:
 
 
 def check_change(new: Object, old: Object) -> list[FieldError]:
-    """What names stored objects stays."""
+    """Reject changes of the scope, kind, group and plural, which identify the stored objects."""
     out = []
     for path in (("scope",), ("names", "kind"), ("group",), ("names", "plural")):
         value = dig(new, "spec", *path)
@@ -123,7 +123,10 @@ def _check_names(names: Object) -> list[FieldError]:
 
 
 def _per_version(versions: list[Object], key: str) -> list[tuple[str, Any]]:
-    """Upstream takes what all versions share for the definition's own."""
+    """Return the field path and the value of ``key`` for each version.
+
+    If all versions have the same value, upstream reports its errors once, at ``spec.KEY``.
+    """
     values = [version.get(key) for version in versions]
     if values and all(value == values[0] for value in values):
         return [(f"spec.{key}", values[0])]

@@ -27,7 +27,7 @@ def _add_name_label(obj: Object, _: Object | None = None) -> list[FieldError]:
 
 
 def _set_defaults(obj: Object) -> None:
-    """The author owns the label, unless the server generates the name."""
+    """Add the name label as a default, which the author owns, unless the name is generated."""
     if not dig(obj, "metadata", "generateName"):
         _add_name_label(obj)
 

@@ -62,7 +62,7 @@ def _validate(obj: Object) -> list[FieldError]:
     taints = items(obj, "spec", "taints")
     pairs = [(taint.get("key"), taint.get("effect")) for taint in taints]
     for i, taint in enumerate(taints):
-        # Upstream blames metadata.
+        # Upstream reports these errors under metadata, although taints are in the spec.
         where, effect = f"metadata.taints[{i}]", taint.get("effect")
         out += fe.checked(f"{where}.key", taint.get("key") or "", qualified_name)
         out += fe.checked(f"{where}.value", taint.get("value") or "", label_value)
@@ -87,7 +87,7 @@ def validate_cidrs(where: str, cidrs: list[Any]) -> list[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> list[FieldError]:
-    """What a node is given once it keeps."""
+    """Reject a change of ``podCIDRs`` or ``providerID`` once it is set."""
     out: list[FieldError] = []
     for key, word in (("podCIDRs", "podCIDR"), ("providerID", "providerID")):
         had = dig(old, "spec", key)

@@ -51,7 +51,7 @@ if TYPE_CHECKING:
 # DefaultTolerationSeconds admission plug-in.
 EVICTION_TOLERATION_S: Final = 300
 _STREAM: Final = ("create", "get")
-# Bytes of JSON above which it is not remembered whether a spec is right.
+# The validation of a spec is cached only up to this many bytes of JSON.
 _LONG_SPEC: Final = 8 * 1024
 
 
@@ -130,12 +130,12 @@ def _validate(obj: Object) -> list[FieldError]:
 
 @functools.lru_cache(maxsize=16)
 def _wrong_in(spec: bytes) -> tuple[FieldError, ...]:
-    """Most pods are made from few templates, and have the same spec when they are new."""
+    """Validate a spec's JSON, with a cache: the new pods of one template have the same spec."""
     return tuple(validate_pod_spec(parse_json(spec), "spec"))
 
 
 def _validate_create(obj: Object) -> list[FieldError]:
-    """What comes later than the pod itself."""
+    """Reject the fields that can be set only after a pod's creation."""
     spec, out = obj.get("spec") or {}, []
     if spec.get("ephemeralContainers"):
         out.append(fe.forbidden("spec.ephemeralContainers", "cannot be set on create"))
@@ -146,7 +146,7 @@ def _validate_create(obj: Object) -> list[FieldError]:
 
 
 def _grace_period_s(obj: Object, requested: int | None) -> int:
-    """0 for a pod that is on no node or has finished."""
+    """Return the grace period of a deletion; 0 for a pod that is unscheduled or has finished."""
     if not dig(obj, "spec", "nodeName") or dig(obj, "status", "phase") in ("Succeeded", "Failed"):
         return 0
     for grace in (

@@ -30,7 +30,7 @@ def keep_qos_class(new: Object, old: Object, _: float) -> None:
 
 
 def prepare_pod_status(new: Object, old: Object, now: float) -> None:
-    """Also make ``podIP`` the first of ``podIPs``; if they disagree, ``podIP`` wins."""
+    """Keep the QoS class, and make ``podIP`` the first of ``podIPs``; ``podIP`` wins a conflict."""
     keep_qos_class(new, old, now)
     status = new["status"]
     listed = status.get("podIPs")
