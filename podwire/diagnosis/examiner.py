@@ -73,7 +73,7 @@ class _Fault(NamedTuple):
     finding: Finding
     exchange: Exchange
     url: Destination
-    share: float = 1.0
+    share: float = 1.0  # the fraction of attempts that fail
 
 
 class Examiner:

@@ -1,8 +1,9 @@
 """Follows the failed calls of pods, for both ``trace`` and ``diagnose``.
 
-A pod may have no running container, so no packet is sent.  The nodes walk the call's flow, and
-the replicas of CoreDNS review its name.  ``core/calls/dependencies.py`` describes the rule for a
-pod that does not serve, and ``core/calls/lasting_calls.py`` that for all other calls.
+A pod can crash or stay unready only because a connection or a lookup, a *call*, fails.  Such a pod
+may have no running container, so no packet is sent: the nodes walk the call's flow, and the
+replicas of CoreDNS review its name.  ``core/calls/dependencies.py`` describes the rule for a pod
+that does not serve, and ``core/calls/lasting_calls.py`` that for all other calls.
 """
 
 from __future__ import annotations
@@ -121,7 +122,7 @@ class FailingPods:
         return await self._cause_of(attempt, view) or symptoms.describe(attempt, view.pod_names)
 
     def _is_new(self, call: FailedCall, pod: Object) -> bool:
-        """Return whether no explanation has a call."""
+        """Return whether a failed call is not yet part of any explanation."""
         link = self._links.get(key_of(pod))
         if link is None or link.call != call:
             return True

@@ -50,7 +50,7 @@ MAX_RELAYS_TRACED_AHEAD: Final = 64
 class Sender:
     """The connections to the machines that record steps; use it with ``async with``.
 
-    Terminals omit its probes as samples, except for the first connection if it ``shows_first``.
+    ``--show packets`` omits its probes; with ``shows_first``, it shows the first connection.
     """
 
     def __init__(
@@ -70,7 +70,7 @@ class Sender:
         self.nics = _nic_names(topology)
         self.routers = frozenset(router.name for router in topology.of_kind("router"))
         self._owners = {format_ip(ip): machine.name for ip, machine in topology.by_address.items()}
-        # The real machine of each node, and what is known about the clocks of those machines.
+        # The host of each machine, and the estimated offset of each host's clock.
         self._hosts = {name: node.get("machine", "") for name, node in self._machines.items()}
         self._offsets: dict[str, Offset] = {}
         self._transport = transport

@@ -12,8 +12,8 @@ FROM is a machine or a pod.  TO is a URL or ``NAME[:PORT]``, and its name is tri
 
 Any other name is left to the client's resolver.
 
-IPv6.  ``-4``, ``-6`` or an address such as ``[fd00::1]:80`` selects the IP version.  Otherwise, the
-trace uses the one that the pod's libc prefers, with a note if the other has a different result.
+``-4``, ``-6`` or an address such as ``[fd00::1]:80`` selects the IP version.  Otherwise, the trace
+uses the version that the pod's libc prefers, with a note if the other has a different result.
 Without a lookup, it uses the primary family of the Service or the cluster.
 """
 

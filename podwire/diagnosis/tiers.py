@@ -50,8 +50,8 @@ MAX_CALLS: Final = 4
 MAX_REPETITIONS: Final = 16
 # Most servers make their calls immediately, so the first repetitions wait no longer than this.
 QUICK_TIMEOUT_S: Final = 1.2
-# The idle period is longer than a request.  These values are odd, so that a periodic program in
-# the server's pod is not in step with the repetitions.
+# The idle period is longer than a request.  These values are not round, so that a periodic program
+# in the server's pod is not in step with the repetitions.
 MIN_IDLE_S: Final = 0.137
 IDLE_FACTOR: Final = 1.13
 # After failures, nginx and many libraries reject requests for 10 s without trying their upstream.

@@ -49,7 +49,7 @@ class Traced:
     # Injected faults that leave no step, and what was not tried.
     notes: Sequence[str] = ()
     finding: Finding | None = None
-    # The pod network's comments that a rule is shown without.
+    # A regular expression for the pod network's rule comments that are not shown.
     hidden_comments: str = ""
     # The pods by the names of their network namespaces.
     pods: Mapping[str, str] = field(default_factory=dict)

@@ -1,8 +1,8 @@
-"""Has the machines follow imagined connections, and carries their frames between them.
+"""Simulates connections in the machines' kernels, and carries their frames between them.
 
-A walk proceeds in rounds.  In each round, every machine gets a ``Turn`` for each path that has
-frames for it, and returns the frames that its kernel would send on.  ``host/control/walks.py`` has
-the messages, and ``core/flows/walked_paths.py`` the state of a path.
+Such a *walk* sends no packet, and proceeds in rounds.  In each round, every machine gets a ``Turn``
+for each path that has frames for it, and returns the frames that its kernel would send on.
+``host/control/walks.py`` has the messages, and ``core/flows/walked_paths.py`` the state of a path.
 
 Flows are walked without steps first, and some of the failed paths again with steps.  A path
 through a machine that does not respond counts as neither working nor failed.
@@ -153,6 +153,7 @@ class Walker:
             self._names.setdefault(ip, "" if machine.kind == "gateway" else machine.name)
         self._clients: dict[str, NodeClient] = {}
         self._slots = asyncio.Semaphore(MAX_CALLS)
+        # The error of each machine whose call has failed; it is not called again.
         self.errors: dict[str, str] = {}
         # The machines that did not take a turn, also those that are known to be down.
         self.absent: set[str] = set()

@@ -104,6 +104,7 @@ class _Coverage:
     def __init__(self, findings: Sequence[Finding], evidence: Evidence) -> None:
         # By a pod's label: the kinds of the findings that name it, with those that they replace.
         self._kinds: dict[str, set[FindingKind]] = defaultdict(set)
+        # The labels of the pods that a finding other than a note reports.
         self._in_problems: set[str] = set()
         for finding in findings:
             if finding.kind == FindingKind.FAILING_CALL:
@@ -161,7 +162,7 @@ def _note(pod: Object, state: Finding, evidence: Evidence) -> Finding:
 
 
 def _reason_for_waiting(pod: Object, described: str, evidence: Evidence) -> str:
-    """Return a pod's probe, or else its state and last warning; ``described`` is the checks'."""
+    """Return a pod's unpassed probe, or else its ``described`` state and its last warning."""
     if probe := unpassed_probe(pod, evidence):
         return probe
     reason = _stage(pod) if described.startswith("it is still starting") else described

@@ -80,7 +80,7 @@ class Requests(Phase):
         """Request a URL on a new connection to an address and port."""
         sender = self.sender
         opening = await sender.plan(*server)
-        # It matches the client's first segment with data, and all that the server sends in return.
+        # This probe matches the client's first segment with data, and all of the server's response.
         data: PlannedProbe = {**opening, "number": opening["number"] + 2, "ident": 1}
         request = partial(
             sender.source.probe_request,

@@ -40,7 +40,7 @@ MAX_BALANCED: Final = 16
 # The probes of a round, and of all rounds, with which untried choices are sought.
 MAX_ROUND: Final = 32
 MAX_PROBES: Final = 1536
-# The same for connections that the application sees, and those that measure a failure's share.
+# The most rounds of real connections, and the connections that measure a failure's share.
 MAX_CONNECTION_ROUNDS: Final = 32
 SHARE_CONNECTIONS: Final = 8
 # The sample grows to this size before it shows that all connections fail despite an untried choice.
@@ -65,7 +65,7 @@ class ProbeLog:
     probes: list[Probed] = field(default_factory=list)
     # What was not tried.
     notes: list[str] = field(default_factory=list)
-    # The endpoints, next hops and asymmetric paths that the probes have met.
+    # What ``links_of`` and ``one_sided`` yield for the first probes, which later phases must cover.
     links: set[tuple[str, str]] = field(default_factory=set)
     # The share of failures in each phase.
     shares: list[float] = field(default_factory=lambda: [0.0])

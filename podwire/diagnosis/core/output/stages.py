@@ -87,6 +87,7 @@ class Stage(TypedDict):
     # several.  ``route`` has the one that the flow's hash chose.
     in_device: str
     next_hops: list[Hop]
+    # The header at the first step and at the milestone; None if the stage shows no packet.
     before: Header | None
     after: Header | None
     # The tunnel's header, while the packet is in one.

@@ -30,7 +30,7 @@ class Probed(NamedTuple):
 
     probe: PlannedProbe
     exchange: Exchange
-    # An ICMP error or a RST counts, too.
+    # Whether the client got any response, which may be an ICMP error or a RST.
     answered: bool
     # Of an HTTP request: the steps that opened its connection.
     handshake: Sequence[Step] = ()

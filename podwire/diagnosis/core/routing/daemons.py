@@ -66,7 +66,7 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
     """Yield the daemons that do not work; machines with the same fault share an obstacle."""
     names_by_fault: dict[_Fault, list[str]] = {}
     awaited = awaited_pods(evidence)
-    # Daemons bind IPv4 addresses, so IPv6 fails too on a node that has lost its one.
+    # Daemons bind IPv4 addresses, so IPv6 fails too on a node that has lost its IPv4 address.
     ipv4, without_ipv4 = (evidence.origin or evidence).of_version(4), set[str]()
     for name, node in evidence.nodes.items():
         if name in evidence.starting:
@@ -75,7 +75,7 @@ def failed_daemons(evidence: Evidence) -> Iterator[Obstacle]:
         kinds = {setting["kind"] for setting in node["misconfigurations"]}
         for report in node["daemon_faults"]:
             is_explained = bool(report["failure"]) and FindingKind.NO_FREE_SUBNET in kinds
-            # It cannot bind its socket, and restarts by itself once the address is back.
+            # The daemon cannot bind its socket, and restarts by itself once the address is back.
             is_explained |= report["has_last_words"] and has_lost_address(evidence, name)
             if not is_explained and report["has_last_words"] and has_lost_address(ipv4, name):
                 is_explained = True

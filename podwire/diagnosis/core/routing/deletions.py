@@ -1,12 +1,13 @@
-"""Says what follows when a remedy deletes a user's route, ip rule or address.
+"""Predicts what happens when a remedy deletes a user's route, ip rule or address.
 
-Daemons and neighbor caches do not react to a trial, so their part is derived from the state:
+Such a remedy is tried before it is offered (``flows/removal_trials.py``).  But daemons and neighbor
+caches do not react to a trial, so their reaction is derived from the state:
 
 - BGP withdraws a prefix that nothing else announces.  The trial hides those routes too.
 - If the prefix has a rightful origin as well, or the route has replaced another, a daemon installs
   a route that does not exist now.  If the address has a rightful owner, neighbors learn that one's
   MAC address again.  The conflict itself is then the evidence: the removal ``needs_reaction``.
-- So does that of a route which has made BIRD discard the subnets behind a next hop.
+- A route that has made BIRD discard the subnets behind a next hop also ``needs_reaction``.
 """
 
 from __future__ import annotations
@@ -69,7 +70,7 @@ def undo_of(changes: Sequence[Made], evidence: Evidence) -> Removal | None:
 
 
 def discarded_subnets(place: NetworkNamespace, route: Mismatch, evidence: Evidence) -> list[str]:
-    """Return the peers' subnets that BIRD discards, as a user's route does their next hop."""
+    """Return the subnets that BIRD discards because a user's route discards their next hop."""
     if route["kind"] != "foreign-route" or route["table"] != "main" or route["device"]:
         return []
     main = [each for each in place.state["routes"] if each["table"] == "main"]

@@ -220,7 +220,7 @@ def _remedy(names: Sequence[str], group: Sequence[Blocked], evidence: Evidence) 
 
 
 def repairs_for_next_pod(name: str, entry: Blocked, evidence: Evidence) -> list[str]:
-    """Repeat an exception for forwarded packets on the nodes that only lack a pod to need it."""
+    """Return an entry's repair for the nodes with the same default-deny rule but no pod yet."""
     if f"-s {evidence.pod_cidr} -j " not in entry["repair"]:
         return []
 

@@ -1,7 +1,7 @@
 """Decides what the installation of a pod network lacks, and which command supplies it.
 
-Users install a network with its manifest, or Calico also with its operator.  The two ways block
-each other, so a remedy continues the one that the user has chosen.
+Users install a network with its manifest, or Calico also with its operator.  The two methods
+conflict, so a remedy continues the method that the user has chosen.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def _other_range(
 
 
 def other_manifests(pod: SystemPodState) -> str:
-    """Return the end of an advice, which names the networks that the user may install instead."""
+    """Return the end of the advice, which names the networks that could be installed instead."""
     return "".join(f", or that of {name} from {url}" for name, _, url in pod["alternatives"])
 
 
@@ -84,7 +84,7 @@ def _apply(action: str, url: str) -> str:
 
 
 def _lack_of_operator(evidence: Evidence, manifest: UpstreamManifest) -> Lack | None:
-    """Return None if the cluster has neither the operator nor an Installation."""
+    """Return what Calico's operator lacks; None if neither it nor an Installation exists."""
     operator = next(filter(is_operator, evidence.all("Deployment")), None)
     named = (each for each in evidence.all(INSTALLATION) if name_of(each) == _DEFAULT)
     has_installation = any(not is_deleting(each) for each in named)

@@ -1,8 +1,8 @@
-"""Finds what keeps nodes from reaching announced addresses, if the choice of these was sound.
+"""Finds why nodes cannot reach the addresses that their peers announce for the pod network.
 
-A pod network may run over a user's VPN on purpose.  If that fails on one node, another interface
-for the whole cluster is no remedy.  So the journal's changes of devices, addresses and routes are
-taken back in a copy of the evidence, and ``added_addresses`` follows the routes again.
+A pod network may run over a user's VPN on purpose.  If the VPN fails on one node, moving the whole
+cluster to another interface is the wrong remedy.  So the journal's changes of devices, addresses
+and routes are undone in a copy of the evidence, in which ``added_addresses`` follows the routes.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_changes import ChangeKey, KernelEffect
     from podwire.emulator.host.control.node_state import Device, Route
 
-# The newest changes of one machine that are tried, and how many are taken back for one path.
+# The newest changes of one machine that are tried, and how many are undone for one path.
 MAX_SUSPECTS: Final = 4
 MAX_TOGETHER: Final = 2
 _CONSEQUENCE: Final = "nodes do not reach each other at the addresses that the pod network uses"

@@ -46,16 +46,16 @@ if TYPE_CHECKING:
 # The flows that are tried for one demand, because a policy may deny some, and those of one walk.
 MAX_TRIED: Final = 4
 MAX_WITNESSES: Final = 256
-# TCP repeats a lost segment at least every two minutes.
+# TCP retransmits a lost segment at least every two minutes.
 _STALLED_S: Final = 130.0
-# More than its first timeout.
+# Longer than TCP's first retransmission timeout.
 _FIRST_REPEAT_S: Final = 10.0
 _TUNNELS: Final = ("vxlan", "ipip")
 # By ``Tunnel.kind``: the bytes that are added to a packet in IPv4.
 _OVERHEAD: Final = {"direct": 0, "ipip": 20}
 _VXLAN_OVERHEAD: Final = 50
 _IPV6_EXTRA: Final = 20
-# In the table filter, these only make exceptions to a firewall, and reject what has no server.
+# These daemons' filter rules only make exceptions to a firewall, and reject what has no server.
 _WITHOUT_POLICIES: Final = ("kube-proxy", FLANNELD)
 
 # Each demand has the flows of which one must work.

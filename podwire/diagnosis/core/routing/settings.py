@@ -209,7 +209,7 @@ def _disagreement(
 
 
 def _overruled(system_pods: Sequence[SystemPodState]) -> list[Reason]:
-    """Return each overruled setting once; a note shows only its cause, so that has the remedy."""
+    """Return each overruled setting once; its cause includes the remedy, which notes omit."""
     found = {}
     for state in system_pods:
         subject = "DaemonSet", state["name"], state["namespace"]

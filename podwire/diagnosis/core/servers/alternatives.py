@@ -96,7 +96,7 @@ def alternatives(
 ) -> list[Alternative]:
     """Return the distinct alternatives in which servers get a request, the most likely first."""
     today = stage.decide(evidence)
-    same = Alternative(stage, today, today)
+    same = Alternative(stage, today, today)  # the template, without a difference yet
     sources = [by_undo(same, response.url.host, evidence), by_hidden_rule(same, evidence)]
     if has_failed:
         sources += [_by_setting(same, evidence), _by_host_name(same, evidence)]
@@ -114,7 +114,7 @@ def alternatives(
         has_other_limit = has_timed_out and otherwise.timeouts != today.timeouts
         if otherwise.effect == today.effect and not has_other_limit:
             continue
-        # Content tells only servers apart, and not two ways to ask the same ones.
+        # Content can distinguish two servers, but not two requests to the same server.
         if (
             not has_failed
             and is_success(response.exchange)

@@ -61,12 +61,12 @@ class Socket(NamedTuple):
 
 
 class _Claim(NamedTuple):
-    """The ``field`` of an object that claims a socket; a plain server has neither."""
+    """A claim to a socket; only a claim by a ``field``, such as "hostPort", can intrude."""
 
     name: str
     # The addresses that get the connections if this claim wins.
     receivers: frozenset[str]
-    owner: Subject | None = None
+    owner: Subject | None = None  # None for a program that listens on the socket
     field: str = ""
 
 

@@ -1,4 +1,4 @@
-"""Finds the objects that cannot be meant as they are, for ``podwire diagnose``.
+"""Finds routing rules that never apply or that redirect in a loop, for ``podwire diagnose``.
 
 Each rule of an Ingress or a route gets an example request.  If an equal rule of another object, or
 another listener, takes that request, then the rule can never apply.  If the request is redirected,
@@ -59,7 +59,7 @@ class _Suspect(NamedTuple):
 
 
 def check_servers(evidence: Evidence) -> list[Finding]:
-    """Return the problems of this layer, each once."""
+    """Return the problems of claims, endpoints, certificates and routing rules, each once."""
     findings = [*check_claims(evidence), *check_members(evidence), *check_certificates(evidence)]
     by_owner = {"Ingress": _ingress_suspects(evidence), "HTTPRoute": _gateway_suspects(evidence)}
     for kind, suspects in by_owner.items():

@@ -84,7 +84,7 @@ class Handling(NamedTuple):
 
     rule: Rule | None = None
     upstreams: tuple[Upstream, ...] = ()
-    location: str = ""
+    location: str = ""  # the target of a redirect
     # The settings that limit how long the servers may take.
     timeouts: str = ""
 

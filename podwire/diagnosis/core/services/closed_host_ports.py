@@ -1,6 +1,6 @@
 """Explains a refused connection to a node's port that a pod declares, by the pod's declaration.
 
-Rules that a node has lost are among its mismatches, and are explained before this is asked.
+Rules that a node has lost are among its mismatches, so they are not explained here.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 def is_meant_to_serve(port: HostPort, evidence: Evidence) -> bool:
-    """Return whether a pod has a server behind a host port, or one on a port that it omits."""
+    """Return whether a host port has a server, or its pod listens only on undeclared ports."""
     pod, ip = port.pod, dig(port.pod, "status", "podIP")
     if ip not in evidence.owners or "deletionTimestamp" in pod["metadata"]:
         return False

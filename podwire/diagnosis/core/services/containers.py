@@ -68,7 +68,6 @@ class _Container(NamedTuple):
 
     @property
     def name(self) -> str:
-        """The container's name."""
         return str(self.spec["name"])
 
     @property
@@ -79,7 +78,6 @@ class _Container(NamedTuple):
 
     @property
     def is_running(self) -> bool:
-        """Whether its process runs now."""
         return dig(self.status, "state", "running") is not None
 
     def read_log(self) -> Remedy:

@@ -5,8 +5,7 @@ address after the pod has finished, its sandbox is gone or its node has died, an
 rightly have that address by then.  Conversely, a pod can still run after its object was deleted.
 
 Running pods with the same address on ``eth0`` are always reported: as ``duplicate-address``, or as
-``stray-address`` if a command has added one pod's address to another.  An address that is only left
-in a pod's status does not count.
+``stray-address`` if a command has added one pod's address to another.
 """
 
 from __future__ import annotations

@@ -45,7 +45,7 @@ TRANSIENT: Final = frozenset(
 )
 # The causes that end by themselves, those of Services too.
 PASSING: Final = TRANSIENT | {FindingKind.ENDPOINTS_STALE}
-# The defaults of a probe.
+# Kubernetes' defaults for a probe.
 _DEFAULT_FAILURE_THRESHOLD: Final = 3
 _DEFAULT_PERIOD_S: Final = 10
 # More than the kubelet quotes of a plugin's stderr, which often ends with the reason.

@@ -29,7 +29,7 @@ def why_no_pods(service: Object, evidence: Evidence) -> Finding | None:
     scaled_to_zero = None
     for kind, workload in selected_workloads(service, evidence):
         if _has_current_pods(workload):
-            continue  # somebody has changed their labels
+            continue  # the pods exist, but their labels were changed
         finding = _why_workload_is_empty(kind, workload, evidence)
         if finding.kind != FindingKind.SCALED_TO_ZERO:
             return finding
@@ -48,7 +48,6 @@ def _has_current_pods(workload: Object) -> bool:
 
 
 def _why_workload_is_empty(workload_kind: str, workload: Object, evidence: Evidence) -> Finding:
-    """Return the reason why one workload has no pods."""
     resource = workload_kind.lower()
     status = workload.get("status") or {}
     describe = kubectl("describe", workload, resource)

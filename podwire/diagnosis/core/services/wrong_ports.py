@@ -34,8 +34,6 @@ _USE_A_NODE_PORT: Final = Remedy(
 
 
 class _ServicePort(NamedTuple):
-    """A port, with its Service."""
-
     service: Object
     port: Object
 
