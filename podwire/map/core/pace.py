@@ -1,4 +1,4 @@
-"""The times of the map's work.
+"""Decides how often the map polls a cluster, and how long it waits for responses.
 
 The map polls a cluster when one of its sources reports a change, and then reads only the machines
 that have changed.  But some findings depend on the time alone, such as that of a pod that has been
@@ -19,7 +19,7 @@ MIN_RECHECK_S: Final = 1.0
 MAX_RECHECK_S: Final = 15.0
 # A countdown may end without a report, as when a node renews its lease again.
 MAX_RECHECK_WITH_TIMERS_S: Final = 2.0
-# Following flows costs more than a recheck, so it is repeated less often.
+# A *round* (``map/outcomes.py``) follows flows.  It costs more than a recheck, so it is rarer.
 MAX_ROUND_INTERVAL_S: Final = 300.0
 # Packets that keep being dropped cause a round this often.
 FAILURES_ROUND_INTERVAL_S: Final = 2.0

@@ -56,6 +56,7 @@ class Inventory:
     services: Mapping[str, Service]
     link_faults: list[FaultBetween]
     is_dual_stack: bool
+    # The pods' subnets of the nodes that no longer respond, by name and IP version.
     last_subnets: Mapping[tuple[str, int], Sequence[str]]
 
 
