@@ -1,4 +1,8 @@
-"""Context managers that report uses that would have no effect."""
+"""Context managers that report uses that would have no effect.
+
+``cluster.cut("a", "b")`` without ``async with`` injects no fault, so the test would pass without
+testing anything.  Each block is therefore registered with ``unawaited`` until it is entered.
+"""
 
 from __future__ import annotations
 
@@ -55,7 +59,7 @@ def check_text(where: str, value: object, hint: str) -> None:
 
 
 class Block[T](AbstractAsyncContextManager[T]):
-    """What ``async with`` gets; without that, nothing happens, which a test must not overlook."""
+    """The async context manager that a method of ``Cluster`` or ``Node`` returns."""
 
     def __init__(
         self,
@@ -107,7 +111,7 @@ class Block[T](AbstractAsyncContextManager[T]):
             self._reject()
 
         def __exit__(self, *_: object) -> None:
-            """Python asks for it before it calls ``__enter__``."""
+            """Never runs, but Python looks it up before it calls ``__enter__``."""
 
         def _reject(self) -> NoReturn:
             mark_used(self)
@@ -115,7 +119,7 @@ class Block[T](AbstractAsyncContextManager[T]):
 
 
 class SyncBlock[T](AbstractContextManager[T]):
-    """What a plain ``with`` gets; ``call`` is how the user's code creates it."""
+    """The counterpart of ``Block`` for ``with``; ``call`` is the call that errors quote."""
 
     def __init__(self, call: str, manager: AbstractContextManager[T]) -> None:
         self._manager = manager
@@ -146,7 +150,10 @@ def block[**P, T](
 def fault[**P, T](
     method: Callable[P, AbstractAsyncContextManager[T]],
 ) -> Callable[P, AbstractAsyncContextManager[T]]:
-    """The same for faults: they are over when a test's report is made, so its error names them."""
+    """Decorate like ``block``, and name the fault in a note on any exception that ends the block.
+
+    The fault is healed by the time that the test's report is written.
+    """
 
     @functools.wraps(method)
     def made(*args: P.args, **options: P.kwargs) -> AbstractAsyncContextManager[T]:

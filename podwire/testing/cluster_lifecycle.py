@@ -124,7 +124,7 @@ class ClusterLifecycle:
             raise TypeError("use 'async with podwire.Cluster(…)', or 'with podwire.SyncCluster(…)'")
 
         def __exit__(self, *_: object) -> None:
-            """Python asks for it before it calls ``__enter__``."""
+            """Never runs, but Python looks it up before it calls ``__enter__``."""
 
     def start(self, *, outlive: bool = False) -> Self:
         """Start the cluster from synchronous code, such as a fixture, and return it.
@@ -257,12 +257,12 @@ class ClusterLifecycle:
 
     @property
     def _api(self) -> Objects:
-        """The API server, for the loop that runs."""
+        """The API objects, accessed through the running loop's connection."""
         return self._connection.objects
 
     @property
     def _connection(self) -> Connection:
-        """That of the loop that runs.  The others stay open for their served code and URLs."""
+        """The running loop's connection.  Other loops keep theirs for served code and URLs."""
         loop = running_loop()
         if (connection := self._connections.get(loop)) is None:
             for closed in [each for each in [*self._connections] if each.is_closed()]:

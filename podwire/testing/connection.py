@@ -32,10 +32,10 @@ class Connection:
         self._client = client
         client.on_warning = _defer_api_warning
         self.objects = Objects(self._client)
-        # Servers that end with the loop, too, by the address that they lead to.
+        # The forwarders of host ports, by target address and port; they also close with the loop.
         self.servers: dict[tuple[str, int], Forwarder] = {}
         self._closing = self._close_at_end()
-        # Without a first step the loop would not know of it.
+        # A loop finalizes only the generators that have started.
         self._first = loop.create_task(
             anext(self._closing), name="connection", context=outside_pods()
         )

@@ -27,7 +27,10 @@ def running_loop() -> asyncio.AbstractEventLoop:
 
 
 def warn_if_frozen() -> None:
-    """Warn of a clock that stands still; only at the start of a call, since that can raise."""
+    """Warn if freezegun has stopped the event loop's clock.
+
+    The warning may be raised as an error, so call this before an operation changes anything.
+    """
     ticks = getattr(sys.modules.get("freezegun.api"), "tick_flags", None)
     if not ticks or ticks[-1]:
         return

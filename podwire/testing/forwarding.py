@@ -1,4 +1,8 @@
-"""Waits until the rules of all nodes follow the readiness of pods."""
+"""Waits until the rules of all nodes follow the readiness of pods.
+
+A pod is Ready before its EndpointSlice lists it, and each node applies that slice later still.  A
+request that follows ``Cluster.wait`` immediately could otherwise find a Service without endpoints.
+"""
 
 from __future__ import annotations
 
@@ -32,7 +36,7 @@ PATIENCE_S: Final = 2 * ENDPOINTS_UPDATE.max_s
 
 
 def leads_to(service: Object, obj: Object | None) -> bool:
-    """Return whether a Service is an object or selects its pods; None is any deleted object."""
+    """Return whether a Service is ``obj`` or selects its pods; None is any deleted object."""
     selector = service["spec"].get("selector")
     if not selector or service["spec"].get("type") == "ExternalName":
         return False

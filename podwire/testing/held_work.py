@@ -1,4 +1,8 @@
-"""Finds out whether a freeze keeps served code from work that is due."""
+"""Finds out whether a freeze keeps served code from work that is due.
+
+A ``hang`` of an idle program may match no packet and test nothing.  ``fault_effects`` counts such
+held work as an effect when it decides whether the fault has missed.
+"""
 
 from __future__ import annotations
 

@@ -43,12 +43,12 @@ class Journal:
         # The Unix time and the API server's revision at the start of the test.
         self.started_at = 0.0
         self.revision = 0
-        # Times and texts, and how many were ever added.
+        # The timeline's lines with their Unix times, and their count including discarded ones.
         self.entries: deque[tuple[float, str]] = deque(maxlen=MAX_ENTRIES)
         self.added = 0
         # The times of the faults that killed containers.
         self.kills: deque[float] = deque(maxlen=MAX_ENTRIES)
-        # When each fault began and ended; the end of an active one is infinity.
+        # The Unix times at which each fault began and ended; an active fault ends at infinity.
         self.spans: deque[list[float]] = deque(maxlen=MAX_ENTRIES)
         # The same spans, each with the description of its fault.
         self.described_spans: deque[tuple[str, list[float]]] = deque(maxlen=MAX_ENTRIES)

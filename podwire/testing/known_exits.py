@@ -83,6 +83,7 @@ class ObservedProcess(Process):
 
     def __init__(self, process: Process) -> None:
         vars(self).update(vars(process))
+        # Whether the test has seen the exit code.
         self.is_awaited = False
 
     @property

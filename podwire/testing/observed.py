@@ -41,9 +41,7 @@ class Hop(NamedTuple):
     """
 
     node: str
-    # "" for the node itself.
     pod: str
-    # What happened to the probe there, as ``podwire trace`` shows it.
     steps: tuple[str, ...]
 
 
@@ -65,7 +63,6 @@ class Trace:
 
     delivered: bool
     hops: tuple[Hop, ...]
-    # The answer, or why there was none.
     reason: str
     text: str
     cause: str = ""

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 class Observer(Protocol):
-    """What a ``Cluster`` tells and asks the pytest plugin."""
+    """The interface through which a ``Cluster`` notifies and queries the pytest plugin."""
 
     def on_started(self, cluster: Any) -> None:
         """Note that a cluster is running."""
@@ -30,7 +30,10 @@ class Observer(Protocol):
 
 
 def current_observer() -> Observer | None:
-    """Return None outside pytest.  The plugin cannot register: it imports nothing until needed."""
+    """Return the observer of the current pytest run, or None outside pytest.
+
+    The plugin cannot register itself here, because it imports nothing until a test needs it.
+    """
     state = sys.modules.get("podwire.testing.plugin.state")
     observer: Observer | None = None if state is None else state.cluster_watch()
     return observer

@@ -65,6 +65,7 @@ class Entry(NamedTuple):
     at_s: float
     lasts_s: float | None
     kind: FaultKind
+    # The target, the name of an incident, or one or two sides of a link.
     places: tuple[str, ...]
     options: dict[str, Any]
 

@@ -126,7 +126,7 @@ class SyncCluster(SyncMethods):
 
     @contextlib.contextmanager
     def _within[T](self, make: Callable[[], AbstractAsyncContextManager[T]]) -> Generator[T]:
-        """An asynchronous context manager, made in the thread, as a plain one."""
+        """Create and enter an async context manager in the loop's thread, for a plain ``with``."""
         manager, value = self._do(_enter(make))
         try:
             yield value

@@ -1,4 +1,7 @@
-"""A run's faults on disk: a directory with one file for each, locked while the run lives.
+"""Records an attached run's faults on disk, so that a later run can undo them.
+
+An attached cluster outlives its tests, and a killed test cannot heal its faults.  Each run
+therefore has a *ledger*: a directory with one file for each fault, locked while the run lives.
 
 The kernel releases the lock when the process dies, and shows that to all containers that share the
 cluster's directory.  A process ID would mean nothing there.
@@ -122,7 +125,7 @@ class Ledger:
         return (self.path / _DETACHED).exists()
 
     def end(self) -> None:
-        """Let any cleanup undo the entries."""
+        """Release the lock, so that any cleanup may undo the entries."""
         lock, self._lock = self._lock, None
         if lock is not None:
             _unlock(lock)

@@ -43,7 +43,8 @@ def mismatches(
 
     Only ``podwire up`` stores the options that a cluster was ``started_with``.  Raises UsageError
     for invalid arguments.  A file describes a whole cluster, but if the text ``is_mapping``, it
-    demands only the fields that it states.
+    demands only the fields that it states.  A cluster that ``is_permissive`` has the binding that
+    allows everything, so it counts as ``rbac=False``.
     """
     actual: dict[str, Any] = {
         "name": status["name"],

@@ -57,13 +57,13 @@ def not_running() -> UsageError:
 class Machines(ABC):
     """The machines of one cluster."""
 
-    # Set by ``start``: the way to the control addresses, and the status at that time.
+    # Set by ``start``: the connector for control addresses, and ``initial_status``.
     transport: Connector = UNIX_SOCKETS
     _initial: ClusterStatus | None = None
-    # Only for an attached cluster, which has other users: this one's ID, and whether it found DNS.
+    # Only for an attached cluster: the ID of this run's ledger, and whether the cluster has DNS.
     run_id = ""
     has_dns: bool | None = None
-    # An attached cluster has the binding that lets everyone do everything, whatever its settings.
+    # Whether an attached cluster has the RBAC binding that allows everything, despite its settings.
     is_permissive = False
     # What the test passed as ``network``.  Unlike the name in the status, it can load a file.
     network_argument: str | None = None

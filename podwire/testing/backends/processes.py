@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 
 WITH_PARENT: Final = "--with-parent"
-# How long a supervisor may take to end before it is looked what is wrong.
+# How long a supervisor may take to exit after SIGTERM, before ``stop`` takes over.
 ENDING_S: Final = 5.0
 
 
@@ -69,7 +69,7 @@ def _addresses(status: ClusterStatus) -> list[tuple[str, str | None]]:
 
 
 class RealTime(Machines):
-    """The processes of the cluster that has a name, however they were started."""
+    """A backend that reaches a running cluster by its name, however the cluster was started."""
 
     def __init__(self, name: str) -> None:
         require_real_time()
@@ -78,7 +78,7 @@ class RealTime(Machines):
 
     @abstractmethod
     def start_now(self, *, outlive: bool) -> None:
-        """Like ``start``, for synchronous code; with ``outlive``, they survive this process."""
+        """Like ``start``, but blocking; with ``outlive``, the cluster survives this process."""
 
     @abstractmethod
     def stop_now(self) -> None:
@@ -98,7 +98,7 @@ class RealTime(Machines):
         return status
 
     def _follow_nodes(self, status: ClusterStatus) -> None:
-        """Keep a status with other nodes, unless the cluster has stopped in the meantime."""
+        """Update ``initial_status`` if the nodes have changed, unless the cluster has stopped."""
         if self._initial is not None and _addresses(status) != _addresses(self._initial):
             self._initial = status
 
@@ -171,8 +171,9 @@ class Processes(RealTime):
         self._inline = inline
         # Holds the temporary file with that text until the start has ended.
         self._files = contextlib.ExitStack()
-        # True from a successful ``up`` to the end: the cluster of that name is this one.
+        # True from a successful ``up`` until the stop: this object owns the cluster of that name.
         self._is_started = False
+        # The ``up`` that ``begin`` has launched and ``start_now`` has not yet waited for.
         self._starting: Running | None = None
         # The supervisor, if it stops with this process at the latest.
         self._supervisor: Running | None = None
@@ -209,7 +210,7 @@ class Processes(RealTime):
             raise
 
     def begin(self) -> bool:
-        """Begin a start that ``start_now`` completes; False if only that can do it."""
+        """Begin a start that ``start_now`` completes; False if no warm process is available."""
         self._starting = begin_podwire(*self._up())
         if self._starting is None:
             self._files.close()
@@ -242,7 +243,7 @@ class Processes(RealTime):
             raise
 
     def give_up(self) -> None:
-        """Take back what ``begin`` has begun, also if it is up already."""
+        """Cancel the start that ``begin`` initiated, and remove the cluster if it is already up."""
         starting, self._starting = self._starting, None
         if starting is not None:
             starting.terminate()

@@ -162,7 +162,7 @@ class Simulated(Machines):
     async def container(
         self, api: RestClient, namespace: str, pod: str, name: str, node: str = ""
     ) -> Container:
-        """A running container of a pod, the first by default; raises PodwireError."""
+        """Return a running container of a pod, the first by default; raises PodwireError."""
         nodes = [each for each in self._known().nodes if _worker(each, namespace, pod)]
         nodes = [self._node(node)] if node else nodes
         if len(nodes) == 1:  # no API server is needed

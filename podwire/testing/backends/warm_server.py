@@ -36,7 +36,7 @@ from podwire.emulator.base.tls.buffers import warm_up_handshakes
 
 # The owner's exit closes its socket, unless one of its forks has a copy; polling covers that case.
 OWNER_POLL_S: Final = 0.5
-# Those of the Corefile that a new cluster has.
+# Plugins of a new cluster's Corefile.
 DNS_PLUGINS: Final = ("cache", "forward", "kubernetes", "loadbalance")
 # The command line, which is no part of this package: it is run as by ``python -m podwire``.
 PROGRAM: Final = "podwire.command"
@@ -152,7 +152,7 @@ def _import_all() -> None:
 
 
 def _prepare_credentials() -> None:
-    """Make what all clusters share of them, and fill OpenSSL's tables by a first handshake."""
+    """Create the credentials that clusters share, and warm OpenSSL up with a first handshake."""
     from podwire.cluster.state.credentials import Basis, Credentials
     from podwire.cluster.state.issuance import share_basis
 
@@ -168,12 +168,12 @@ def _prepare_credentials() -> None:
         )
         client = ssl.create_default_context(cafile=str(made.ca))
         warm_up_handshakes(client, made.apiserver.cert, made.apiserver.key, "localhost")
-        with contextlib.suppress(UsageError):  # the first cluster reports a home that cannot be
+        with contextlib.suppress(UsageError):  # the first cluster reports an invalid home
             share_basis(Basis.of(Path(folder), home(), now))
 
 
 def main() -> None:
-    """The process itself: its arguments are a socket and the pid to end with."""
+    """Serve requests; the arguments are the request socket's descriptor and the owner's pid."""
     os.setpgrp()  # Ctrl-C in the terminal is for its owner
     requests = socket.socket(fileno=int(sys.argv[1]))
     os.set_inheritable(requests.fileno(), False)

@@ -48,7 +48,7 @@ def switch_to(instance: Instance | None) -> Instance | None:
 
 @contextlib.contextmanager
 def following(loop: asyncio.AbstractEventLoop) -> Generator[None]:
-    """Switch before the callbacks of a loop, if it is one of asyncio's; blocks may overlap."""
+    """Call ``switch_to`` before the callbacks of a loop of asyncio's; blocks may overlap."""
     if not freezer.can_hold(loop):
         yield
         return

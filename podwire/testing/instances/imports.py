@@ -1,4 +1,4 @@
-"""Tells the imports that run once for the whole process from those that each container repeats."""
+"""Distinguishes imports that run once for the process from those that each container repeats."""
 
 from __future__ import annotations
 

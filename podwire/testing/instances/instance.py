@@ -70,7 +70,7 @@ class Instance:
     # The pod's IP addresses, in the order of its resolver.
     addresses: tuple[str, ...] = field(default=(), kw_only=True)
     state: State = State.RUNNING
-    # Its open sockets, each with the function that closes it when the instance dies.
+    # Its open sockets and temporary files, each with the function that ``kill`` calls to close it.
     sockets: dict[object, Callable[[], object]] = field(default_factory=dict, repr=False)
     unix_sockets: weakref.WeakSet[Any] = field(default_factory=weakref.WeakSet, repr=False)
     # The task that opens or closes its most recent listener.
@@ -84,12 +84,12 @@ class Instance:
     give_up: Callable[[Exception], None] = field(
         default=lambda error: None, repr=False, kw_only=True
     )
-    # Hears of each port of the host on which its native code is about to listen, with the library's
-    # name; any thread may call it.
+    # Called with a library's name and the host's port on which that native code is about to
+    # listen; any thread may call it.
     on_native_server: Callable[[str, int], None] = field(
         default=lambda library, port: None, repr=False, kw_only=True
     )
-    # The programs of the host that it may start.
+    # The programs of the host that it may start; None where ``allow_programs=`` does not exist.
     allowed_programs: frozenset[str] | None = field(default=frozenset(), kw_only=True)
     # Set while its function runs on the event loop, where no timer can end a wait.  It gets one
     # attempt, which takes a timeout, and the whole timeout, and returns whether the wait succeeded.

@@ -55,7 +55,10 @@ def is_process_wide(cls: type) -> bool:
 
 
 def _is_opaque(cls: type) -> bool:
-    """A task leads to the variables of its owner, and a fixture to the whole test session."""
+    """Return whether searches stop at the objects of a class.
+
+    A task leads to the variables of its owner, and a fixture to the whole test session.
+    """
     is_pytests = str(cls.__module__).startswith("_pytest.")
     return is_process_wide(cls) or is_pytests or issubclass(cls, asyncio.Future)
 
@@ -93,7 +96,10 @@ class OlderObjects:
         ObjectSearch(functools.partial(self._is_passed_over, is_plain)).run(roots, self._visit)
 
     def _is_passed_over(self, is_plain: Callable[[type], bool], cls: type) -> bool:
-        """An instance without a finalizer matters if it holds a file: see ``interpreter_exit``."""
+        """Return whether the search need not record the objects of a class.
+
+        An object without a finalizer matters if it holds a file: see ``interpreter_exit``.
+        """
         is_full = self._plain_count >= MAX_PLAIN_OBJECTS
         return (is_full or cls.__module__ == "builtins") and is_plain(cls)
 
@@ -172,7 +178,10 @@ def _own_references(target: object) -> list[object]:
 
 
 def _task_variables(loop: asyncio.AbstractEventLoop) -> list[object]:
-    """The tasks of the dead code count as cancelled, so they are not among these."""
+    """Return the variables of the user's coroutines in all unfinished tasks.
+
+    The tasks of the dead code count as cancelled, so they are not among these.
+    """
     values: list[object] = []
     for task in asyncio.all_tasks(loop):
         coroutine: Any = task.get_coro()

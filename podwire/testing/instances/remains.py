@@ -180,7 +180,7 @@ def _package_of(value: Any) -> str:
 
 
 def _is_living_task(target: Any) -> bool:
-    """The tasks of the dead code count as cancelled when they are added."""
+    """Return whether an object is an unfinished task; those of dead code count as cancelled."""
     return issubclass(type(target), asyncio.Task) and not target.done()
 
 

@@ -285,7 +285,7 @@ def _on_event(_frame: FrameType, _exit: object, _same: FrameType, event: str, _:
 
 
 def _unraisable(report: Hook, details: Any) -> None:
-    """Python reports each finalizer that the trace function has stopped."""
+    """Drop the reports of the finalizers that the trace function has stopped."""
     if _THIS.afterwards is None:
         report(details)
 

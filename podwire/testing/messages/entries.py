@@ -133,6 +133,7 @@ class _Run:
         self._mark_times = faults
         self._usual_s = self._usual_transits()
         self._overtakers = _overtakers(messages, self._is_late)
+        # The ticks of the messages before which the history has discarded others.
         self._gaps = [each.sent.tick for each in messages if each.discarded_before]
 
     def _is_near_fault(self, start: float, end: float, margin_s: float = AFTERMATH_S) -> bool:

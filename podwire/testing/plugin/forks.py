@@ -73,7 +73,7 @@ def forks_of(
 
 
 def prepare(test: VirtualTest, run: Run) -> None:
-    """Let a run of the forks be the next that the pytest process executes."""
+    """Configure the test so that its next execution in the pytest process repeats ``run``."""
     test.follow(plan := ChaosPlan())
     run.apply_to(plan)
     test.limit_s = run.limit_s
@@ -113,7 +113,7 @@ def _standard_files() -> list[os.stat_result]:
 
 
 def cpu_share(config: pytest.Config) -> int:
-    """Return how many CPUs this process may use, beside the other workers of xdist."""
+    """Return this process's share of the CPUs, which all of xdist's workers on the host use."""
     return min(MAX_WORKERS, worker_count(sharing=workers_on_host(config)))
 
 

@@ -66,6 +66,7 @@ def replay_files(test: VirtualTest, files: Sequence[ReplayFile], *, is_last_step
 
 
 def _replay(test: VirtualTest, file: ReplayFile, *, runs_here: bool) -> None:
+    """Check one file in forks; with ``runs_here``, also execute its run in the pytest process."""
     __tracebackhide__ = True
     found = _reproduce(test, file.replay, test.limit_s)
     if found.differences:

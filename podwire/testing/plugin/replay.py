@@ -123,7 +123,11 @@ def select(config: pytest.Config, items: list[pytest.Item]) -> None:
 
 
 def _warn_of_lost_configuration(config: pytest.Config, name: str) -> None:
-    """pytest looks for its configuration before it knows our options, near all separate paths."""
+    """Warn if the replay file's path may have made pytest miss the project's configuration.
+
+    pytest looks for its configuration before it knows Podwire's options.  It therefore takes the
+    FILE of ``--podwire-replay FILE`` for a test's path, and searches near that.
+    """
     start = config.invocation_params.dir
     is_outside = not Path(os.path.abspath(start / name)).is_relative_to(start)
     has_configuration = config.inipath is not None and start.is_relative_to(config.inipath.parent)

@@ -132,6 +132,11 @@ def _owner(candidates: Iterable[Object], at: float) -> Object | None:
 
 
 class _Past:
+    """Finds the pod, Service or machine that had an address at a given time.
+
+    By the time of the report, a pod may be deleted and its address reused.
+    """
+
     def __init__(self, observations: Sequence[Observation]) -> None:
         self._observations = observations
         known = [each.evidence for each in observations]

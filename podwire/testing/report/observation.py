@@ -47,12 +47,15 @@ MAX_CONTAINERS: Final = 5
 class Observation:
     """A cluster at one moment; ``gaps`` lists what could not be read."""
 
+    # Unix time, on the cluster's clock.
     at: float
+    # Such as "when TimeoutError ended cut()"; "" for the observation after the test.
     occasion: str = ""
     evidence: Evidence = field(default_factory=Evidence)
     # The problems, and then the notes on stuck pods and on calls that keep failing.
     findings: list[Finding] = field(default_factory=list)
     faults: list[str] = field(default_factory=list)
+    # By machine.
     drops: dict[str, list[DroppedFlow]] = field(default_factory=dict)
     # By a container's name, and then by the description of its run.
     logs: dict[str, dict[str, str]] = field(default_factory=dict)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from podwire.testing.messages.timescale import Timescale
     from podwire.testing.serving.supervision import Teardown
 
-# Of each: faults that began or ended, and everything else.
+# The most lines shown: for the starts and ends of faults, and for all other entries.
 MAX_FAULTS: Final = 40
 MAX_EVENTS: Final = 20
 MIN_TIME_WIDTH: Final = 8
@@ -120,7 +120,11 @@ def _events(
 
 
 def _exits(pod: Object, start: float) -> Iterator[tuple[_Entry, int]]:
-    """Yield exits and restarts, each with its position in the life of its container."""
+    """Yield exits and restarts, each with its position in the life of its container.
+
+    Run N, counted from 0, starts at position 2N and exits at 2N + 1.  ``Teardown.earlier_events``
+    counts on the same scale.
+    """
     for each in () if pod["metadata"].get("deletionTimestamp") else statuses(pod):
         name, where = f"pod/{label(pod)}", f"container {each['name']}"
         count = each.get("restartCount") or 0

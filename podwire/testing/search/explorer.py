@@ -132,6 +132,7 @@ class _Search:
         """Search from the beginning."""
         began_at = unfrozen_s()
         seed = self._extent.seed
+        # The *calm* run has no faults.  It measures the blocks, and sets later runs' limits.
         calm_run = Run(
             choice=Choice(seed, steps=()),
             limit_s=self._limit_s or self._mode.first_limit_s,

@@ -104,11 +104,16 @@ class Replay(NamedTuple):
     """One run of a test.  A plain schedule has only steps."""
 
     steps: tuple[Step, ...]
+    # pytest's node ID.
     test: str | None = None
     seed: int | None = None
+    # The seed of the cluster's start; None if it is ``seed``.
     cluster_seed: int | None = None
+    # In seconds of the test's time, virtual or real.
     time_limit: int | None = None
+    # The seed of the code before the first block, if the runs of the search shared that code.
     setup_seed: int | None = None
+    # The longest random delay; 0 only orders simultaneous arrivals, and None does neither.
     jitter_us: int | None = None
     # The version of Podwire that wrote the file, and how the run failed.
     podwire: str | None = None

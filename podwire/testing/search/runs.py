@@ -72,13 +72,14 @@ class Outcome(NamedTuple):
     traceback: str
     # The faults that began.
     injected: tuple[Step, ...]
-    # The length of each ``chaos()`` block, and that of the whole test.
+    # The length of each ``chaos()`` block, and that of the whole test, also in real time.
     lengths_s: tuple[float, ...]
     virtual_s: float
     # Pairs of a target and the node that ran it.
     hosts: tuple[tuple[str, str], ...]
     # The messages of Podwire's warnings, which pytest cannot show from a fork.
     warnings: tuple[str, ...]
+    # The lines and labels that its ``chaos()`` blocks have reached, if ``Run.records`` is set.
     reached: Mapping[CodeLocation, Hits]
     # Whether each label of ``sometimes`` was ever true.
     labels: Mapping[str, bool]

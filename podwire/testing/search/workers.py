@@ -43,7 +43,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
     from pathlib import Path
 
-# The types of a job and of its result.
 
 # How many results may wait for an earlier, slower job, for each worker.
 LOOKAHEAD: Final = 8
@@ -67,7 +66,10 @@ def worker_count(sharing: int = 1) -> int:
 
 
 class Workers[J, R]:
-    """A pool of up to ``count`` workers, which are started when they are needed."""
+    """A pool of up to ``count`` workers, which are started when they are needed.
+
+    ``J`` is the type of a job, and ``R`` that of its result.
+    """
 
     def __init__(
         self,

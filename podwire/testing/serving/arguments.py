@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Generator
 
-# One item for each open block.
+# The arguments that each open block has removed; empty for all blocks but the first.
 _HIDDEN: Final[list[list[str]]] = []
 
 

@@ -90,7 +90,10 @@ def _guard_clearing() -> None:
 
 
 def _before_clearing(_event: str, _args: tuple[Any, ...]) -> None:
-    """Since Python 3.15, ``clear`` bypasses the hooks and erases the whole process's variables."""
+    """Reject ``os.environ.clear()`` in served code.
+
+    Since Python 3.15, ``clear`` bypasses the hooks and erases the whole process's variables.
+    """
     if (instance := CURRENT.get()) is None:
         return
     callers = [(each.f_globals.get("__name__"), each.f_code.co_name) for each in served_frames()]

@@ -172,6 +172,7 @@ class _Client(_Tap):
 
     def __init__(self, end: asyncio.Protocol, clients: dict[_Client, None]) -> None:
         super().__init__(end, self)
+        # Whether the client has received nothing since it connected or last sent data.
         self.is_waiting = True
         self._is_http = False
         self._clients = clients

@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 GRACE_S: Final = 5.0
 POLL_S: Final = 0.05
 MAX_PORT: Final = 65535
-# Not by PYTHONPATH, which the program would have, too.
+# The keeper gets Podwire's location as an argument, because the program would inherit PYTHONPATH.
 KEEPER: Final = (
     "-c",
     "import sys; sys.path.insert(0, sys.argv.pop(1)); "

@@ -117,7 +117,10 @@ def _with_paths(instance: Instance, original: Hook, /, *args: Any, **options: An
 
 
 def _own_default(instance: Instance, original: Hook, cls: type, *args: Any) -> Any:
-    """``load_incluster_config`` stores the pod's token in a class, which all pods would share."""
+    """Call a method of the Kubernetes client's ``Configuration`` on the instance's own subclass.
+
+    ``load_incluster_config`` stores the pod's token in a class, which all pods would share.
+    """
     if cls not in instance.subclasses.values():  # these methods call each other
         cls = instance.subclasses.setdefault(cls, type(cls.__name__, (cls,), {}))
     return original(cls, *args)

@@ -136,7 +136,10 @@ def _is_users(cls: type) -> bool:
 
 
 def _belongs_to_the_living(holder: object, older: OlderObjects, orphans: set[int]) -> bool:
-    """A pod opens the file of the test's sink, for example, if its record causes a rotation."""
+    """Return whether a file's holder also serves the test or a pod that has not crashed.
+
+    A pod opens the file of the test's sink, for example, if its record causes a rotation.
+    """
     if isinstance(holder, logging.Handler):  # see ``log_handlers``
         return any(reference() is holder for reference in vars(logging)["_handlerList"])
     return holder in older or _manages_other_files(holder, orphans)

@@ -100,6 +100,7 @@ class Process:
         self._program, self._port, self._on_exit = program, port, on_exit
         self._main: asyncio.Task[None] | None = None
         self._ready: asyncio.Future[None] = instance.loop.create_future()
+        # The address at which the program has listened on each port.
         self._addresses: dict[int, str] = {}
         # Set when native code has tried to listen on the port, so that waiting cannot help.
         self._unservable: UsageError | None = None

@@ -205,7 +205,7 @@ def is_function(program: object) -> bool:
 
 
 def _is_wsgi(program: Any) -> bool:
-    """Tell a WSGI application from a stream handler; both take two arguments."""
+    """Return whether a two-argument callable is a WSGI application, and not a stream handler."""
     if inspect.iscoroutinefunction(program) or inspect.iscoroutinefunction(type(program).__call__):
         return False
     # A plain function may also return a handler's coroutine, so the names decide.

@@ -43,7 +43,10 @@ _OPEN: Final[dict[Simulation, tuple[int, threading.Thread]]] = {}
 
 
 def default_jitter_us(seed: int) -> int | None:
-    """Outside a search, a seed other than the default decides ties, which takes no time."""
+    """Return the jitter limit of a run outside a search; see ``Jitter.set``.
+
+    A seed other than the default orders simultaneous arrivals, but adds no other delays.
+    """
     return 0 if seed else None
 
 
@@ -55,7 +58,7 @@ class ThreadedLoop(SimLoop):
     _chosen_executor: ThreadPoolExecutor | None = None
 
     def uses_portable_order(self) -> bool:
-        """Served code must behave as it does in production, with its version of Python."""
+        """Return False in served code, which must behave as its version of Python does."""
         return instance_on(self) is None
 
     def set_default_executor(self, executor: Executor) -> None:
@@ -206,7 +209,7 @@ def _register_exit_handler() -> None:
 
 
 def _close_all() -> None:
-    """Otherwise Python waits for their threads forever."""
+    """Close the open simulations at exit, or Python would wait for their threads forever."""
     for simulation, (process, thread) in reversed(_OPEN.copy().items()):
         is_in_use = thread is not threading.current_thread() and thread.is_alive()
         if process == os.getpid() and not is_in_use and not simulation.loop.is_running():

@@ -67,7 +67,9 @@ class Worker:
         # The served program whose code it runs.
         self.owner = CURRENT.get()
         self.has_ended = False
+        # Whether the simulation has stopped scheduling the thread, which then runs in real time.
         self.is_released = False
+        # The event loop releases ``resumed`` to start a turn, and the thread ``paused`` to end it.
         self.resumed, self.paused = _thread.allocate_lock(), _thread.allocate_lock()
         _acquire(self.resumed)
         _acquire(self.paused)
@@ -97,6 +99,7 @@ class Threads:
         self._workers: dict[threading.Thread, Worker] = {}
         self._pools: dict[ThreadPoolExecutor | None, ThreadPoolExecutor] = {}
         self._busy_iterations = 0
+        # Whether simulated code has ever started a thread.
         self.is_used = False
         # The error of a rejected native call, for whose result a thread may wait forever.
         self.lost_call = ""

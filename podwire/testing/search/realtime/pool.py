@@ -60,6 +60,7 @@ class _Attempt:
     pid: int
     # None once it is cancelled.
     job: _Job | None
+    # True until the run has set its fixtures up, including its cluster.
     is_starting: bool = True
     # The highest number of runs that have accompanied it.
     others: int = 0
@@ -192,7 +193,7 @@ class RealPool:
         return self._concurrency or run_limit(self._usage, self._resources)
 
     def _may_start(self, max_others: int | None) -> bool:
-        """Return whether a run may begin that allows ``max_others`` beside it."""
+        """Return whether a run may begin that allows ``max_others`` concurrent runs."""
         attempts = self._attempts.values()
         allowed = [max_others, *(each.job.max_others for each in attempts if each.job)]
         return may_start(

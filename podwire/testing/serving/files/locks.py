@@ -361,7 +361,10 @@ def _remove(instance: Instance, identity: FileId) -> None:
 
 
 def _before_close(instance: Instance | None, number: int) -> None:
-    """Closing any descriptor of a file releases all record locks of the process on that file."""
+    """Forget the locks of a descriptor that is about to be closed.
+
+    Closing any descriptor of a file releases all record locks of the process on that file.
+    """
     if not _FILES or (identity := file_id(number)) is None:
         return
     with _MUTEX:

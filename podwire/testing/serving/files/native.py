@@ -110,7 +110,7 @@ def _find_new_files() -> None:
 
 
 def _forget_closed_files(finder: NewDescriptors) -> None:
-    """A library may have closed a file and opened another with the same number."""
+    """Drop the entries whose descriptor a library has closed, or reused for another file."""
     for number, file in _FILES.copy().items():
         if descriptors.file_id(number) != file.file_id:
             _FILES.pop(number, None)
@@ -181,7 +181,10 @@ def _path_of(number: int) -> str:
 
 
 def _is_of_standard_library(number: int, path: str) -> bool:
-    """SQLite shares its descriptors among connections, and mmap its locks with another one."""
+    """Return whether a descriptor belongs to SQLite or mmap, whose locks must not be released.
+
+    SQLite shares its descriptors among connections, and mmap its locks with another one.
+    """
     if path.endswith(_SQLITE_SUFFIXES) or _SQLITE_TEMPORARY in path or path in _STANDARD_PATHS:
         return True
     with contextlib.suppress(OSError):  # it is not readable
@@ -191,6 +194,6 @@ def _is_of_standard_library(number: int, path: str) -> bool:
 
 
 def _is_file_object(number: int) -> bool:
-    """No hook sees a direct call of ``io.FileIO``."""
+    """Return whether an ``io.FileIO`` has a descriptor; no hook sees a direct call of it."""
     files = (each for each in gc.get_objects() if issubclass(type(each), io.FileIO))
     return any(descriptors.number_of(each) == number for each in files)

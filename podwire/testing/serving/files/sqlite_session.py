@@ -100,10 +100,14 @@ class Session:
         self._was_on_loop = False
         # Its cursors and blobs, which hold locks while they are unfinished.
         self.readers: weakref.WeakSet[Any] = weakref.WeakSet()
+        # The calls that ``_reopen`` repeats; see ``remember``.
         self._settings: dict[object, Callable[[sqlite3.Connection], object]] = {}
+        # Whether the current transaction has read the database; see ``waits_when_busy``.
         self._has_read = False
         self._has_warned = False
+        # Whether ``release`` has closed the database, which the next call opens again.
         self._is_suspended = False
+        # Whether ``release`` is deferred until a running call returns.
         self._needs_release = False
         # How many calls are inside SQLite, where they hold the connection's mutex.
         self._calls = 0

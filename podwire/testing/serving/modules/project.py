@@ -1,4 +1,4 @@
-"""Tells the modules of the user's project from libraries and from the test's files."""
+"""Distinguishes the modules of the user's project from libraries and from the test's files."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def _connect_redis(original: Hook, connection: Any, *args: Any, **options: Any) 
 def _pool_job(
     instance: Instance, original: Hook, pool: Any, /, func: Hook, *args: Any, **options: Any
 ) -> Any:
-    """The workers of a multiprocessing pool may have started outside the pod."""
+    """Run a job of a multiprocessing pool in the pod; its workers may have started outside it."""
     from multiprocessing.pool import ThreadPool
 
     if not isinstance(pool, ThreadPool):
@@ -64,12 +64,12 @@ def _pool_job(
 
 
 def _resolve(instance: Instance, _: Hook, resolver: Any, *args: Any, **options: Any) -> Any:
-    """aiohttp prefers aiodns if it is installed, which would query the host's name server."""
+    """Resolve with ``getaddrinfo``, because aiodns would query the host's name server."""
     return aiohttp.ThreadedResolver().resolve(*args, **options)
 
 
 def _resolve_host(original: Hook, connector: Any, *args: Any, **options: Any) -> Any:
-    """A shared session must not use one pod's answers in another pod, or on the host."""
+    """Clear a shared session's DNS cache when another pod, or the test, begins to use it."""
     if _CACHE_OWNERS.get(connector) is not CURRENT.get():
         _CACHE_OWNERS[connector] = CURRENT.get()
         connector.clear_dns_cache()
@@ -98,7 +98,10 @@ def _ordinary_loop(_: Instance, __: Hook, foreign: type) -> asyncio.AbstractEven
 def _start_trio_job(
     instance: Instance, original: Hook, shared: object, /, *args: Any, **options: Any
 ) -> None:
-    """The idle threads of trio's pool may belong to a stopped pod or to an earlier simulation."""
+    """Use the instance's own pool of trio's threads.
+
+    The idle threads of trio's pool may belong to a stopped pod or to an earlier simulation.
+    """
     original(_TRIO_POOLS.setdefault(instance, type(shared)()), *args, **options)
 
 

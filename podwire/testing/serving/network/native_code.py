@@ -186,7 +186,10 @@ def wait_for_background_threads() -> None:
 
 
 def _wait_until_idle() -> None:
-    """A thread that waits for the interpreter's lock looks idle, but wakes up during one check."""
+    """Wait until two consecutive checks find no running background thread, or give up.
+
+    A thread that waits for the interpreter's lock looks idle, but wakes up during one check.
+    """
     idle_checks = 0
     for _ in range(MAX_THREAD_CHECKS):
         idle_checks = 0 if _has_running_background_thread() else idle_checks + 1

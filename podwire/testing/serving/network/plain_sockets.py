@@ -58,6 +58,7 @@ REUSEADDR: Final = (socket.SOL_SOCKET, socket.SO_REUSEADDR)
 REUSEPORT: Final = (socket.SOL_SOCKET, socket.SO_REUSEPORT)
 DOMAIN: Final = (socket.SOL_SOCKET, getattr(socket, "SO_DOMAIN", -1))  # macOS has none
 V6ONLY: Final = (socket.IPPROTO_IPV6, socket.IPV6_V6ONLY)
+# The position of ``flags`` among the arguments of each socket method.
 FLAGS_AT: Final = {
     **dict.fromkeys(("recv", "recvfrom", "send"), 1),
     **dict.fromkeys(("recv_into", "recvfrom_into", "recvmsg", "sendmsg"), 2),

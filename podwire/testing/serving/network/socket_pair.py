@@ -70,22 +70,29 @@ class SocketPair(asyncio.Protocol):
         self._descriptor = sock.fileno()
         self.inode = inode(self._descriptor)
         self.transport: PodTransport | None = None
-        # Until the program has seen it, as with SO_ERROR.
+        # The pending error, until the program has seen it, as with SO_ERROR.
         self.error: Exception | None = None
+        # Whether the peer has sent FIN.
         self.has_eof = False
+        # Set when a blocked call of the program may be able to continue.
         self.changed = threading.Event()
         self._instance = instance
         self._context = instance.context()
         self._on_end = on_end
         self._watches: dict[int, Watch] = {}
+        # Input from the peer that does not fit into the pair yet.
         self._unread = bytearray()
+        # What ``block_writing`` has written, and ``start`` discards.
         self._filler_bytes = 0
+        # The size of the write that ``note_write`` keeps apart; 0 for none.
         self._first_write_bytes = 0
         self._lost = threading.Event()
+        # Whether the program's end of file has gone to the peer, and the peer's to the program.
         self._has_sent_eof = False
         self._has_passed_eof = False
         self._has_discarded_input = False
         self._is_paused = False
+        # Whether the program has closed its end; ``is_open`` describes the far end.
         self._is_closed = False
 
     # -- in any thread -----------------------------------------------------------------------------

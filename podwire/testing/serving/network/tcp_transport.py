@@ -54,11 +54,13 @@ class PodTransport(Boundary, asyncio.Transport):
         self.on_accept = on_accept
         self._unread_bytes = 0
         self._is_reading = True
+        # Whether unread data has reached its limit, so that the bridge is paused.
         self._is_full = False
         self.options = DEFAULT_OPTIONS
         self._has_written_eof = False
         self._has_read_eof = False
         self._has_just_read = False
+        # Whether writing is paused, and whether the program's protocol has been notified of that.
         self._is_writing_paused = False
         self._has_paused_protocol = False
         # Called by ``release``, if another buffer lies between it and this transport: it
