@@ -37,8 +37,7 @@ CHECK_INTERVAL_S: Final = 2.0
 RETRY_S: Final = 0.4
 # After an object has changed, the check waits this long for its entry in the journal, and for more.
 SETTLE_S: Final = 0.2
-# After this many checks, and after a change in the journal, it
-# looks for kinds that an add-on has defined since.
+# After this many checks, and after a change in the journal, the add-ons' kinds are listed again.
 CHECKS_PER_DISCOVERY: Final = 10
 _log: Final = logging.getLogger("podwire.map.watch")
 # The map itself reports an API server that is unavailable.
@@ -66,6 +65,7 @@ class WatchedObjects:
         self._check_sent_at: float | None = None
         self._error = ""
         self.tls_failure: TlsFailure | None = None
+        # The end of the log of each DNS pod that is not ready, by its name.
         self.dns_logs: dict[str, str] = {}
         self.journal = NO_JOURNAL
         self._journal_read_at = 0.0

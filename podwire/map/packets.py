@@ -113,7 +113,7 @@ class PacketStream:
         return self._names
 
     async def _next_chunk(self, chunks: AsyncGenerator[CaptureChunk]) -> CaptureChunk | None:
-        """Return None at the end; raises PodwireError if the machine is down.
+        """Return the next chunk, or None at the end; raise PodwireError if the machine is down.
 
         A machine that hangs or has no power keeps its connection open, and looks like an idle one.
         """
