@@ -59,9 +59,11 @@ AUTHORITY: Final = "podwire.cluster.state.authority"
 
 
 class Ended(NamedTuple):
-    """How a cluster stopped: the reason, if unrequested, and how to resume it, if it is kept."""
+    """How a cluster stopped."""
 
+    # Why its ``Lifetime`` has ended; None if something else has stopped it.
     reason: str | None
+    # How to resume it; "" if its files were removed.
     notice: str
 
 

@@ -70,6 +70,11 @@ async def until_created(pod: SystemPod, plane: ControlPlane) -> None:
 
 
 async def _install(pod: SystemPod, former: Mapping[str, str] | None, client: RestClient) -> None:
+    """Create a pod's objects the first time; later, update its ConfigMap if its data has changed.
+
+    A missing DaemonSet does not show whether the user has deleted it.  So an annotation of the
+    system namespace records the installation, with a digest of the ConfigMap's data.
+    """
     namespace = await client.get(NAMESPACES, "", SYSTEM_NAMESPACE)
     installed = (namespace["metadata"].get("annotations") or {}).get(INSTALLED + pod.name)
     digest = hashlib.sha256(json.dumps(dict(pod.data)).encode()).hexdigest()[:16]

@@ -1,4 +1,12 @@
-"""Reads how many packets the active link faults have matched, and adds up the nodes' tallies."""
+"""Reads how many packets the active link faults have matched, and adds up the nodes' tallies.
+
+Each node keeps a *tally* for each fault, but their plain sum would be wrong in three ways:
+
+- A node that restarts counts from zero, so a ``Ledger`` keeps the tallies that it has read before.
+- A node takes the packets of another node's exec probes for the user's.  They are the cluster's.
+- A fault can remove a route or a neighbor, and the packets that needed it never reach the link.
+  These *stranded* packets count for the fault that has separated their two machines.
+"""
 
 from __future__ import annotations
 
@@ -196,7 +204,7 @@ class Ledger:
         return {each for of_machine in self._exec_probes.values() for each in of_machine}
 
     def _strands(self, fault: LinkFault, source: str, address: str) -> bool:
-        """Return whether a fault is the reason why a machine has no way to an address."""
+        """Return whether a fault is the reason why a machine has no path to an address."""
         destination = self.addresses.get(address, ("", ""))[0]
         if destination == source:
             return False

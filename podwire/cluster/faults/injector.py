@@ -55,7 +55,7 @@ class ProcessControl(Protocol):
         """Inject a machine's fault; raises UsageError if it already has one."""
 
     async def heal(self, names: Sequence[str]) -> None:
-        """End the faults of machines, and wait until they are ready or lack a failed server."""
+        """End the faults of machines; wait until they are ready, unless a server is still down."""
 
 
 class Injector(Planner):
@@ -165,7 +165,10 @@ class Injector(Planner):
         self._failed[fault.machine] = fault
 
     async def _halt_programs(self, machine: str, kind: str) -> None:
-        """Stop or resume the programs of a node's pods, many of which are not in its process."""
+        """Stop the programs of a node's pods for a ``kind`` of fault, or resume them for "".
+
+        Many of them run outside the node's process, so a signal to that process would miss them.
+        """
         for node in self._status["nodes"]:
             if node["name"] == machine:
                 # The node may be down already.
@@ -256,6 +259,7 @@ def is_of_machine(fault: Fault) -> TypeGuard[ProcessFault]:
 
 
 def _place(fault: Fault) -> object:
+    """Return the key by which ``add`` finds the earlier faults that this one replaces."""
     if isinstance(fault, ProcessFault):
         return fault.place
     if isinstance(fault, Incident):

@@ -91,6 +91,7 @@ class Planner:
         self._status = status
         self._store = store
         self._machines = [each["name"] for each in entries_of(status)]
+        # The machine of each Node object, by that object's name.
         self._hosts = {each.get("node_name"): each["name"] for each in status["nodes"]}
         self._routers = {each["name"]: each for each in status["routers"]}
         # The machines of each zone and rack, with their routers.
@@ -100,6 +101,7 @@ class Planner:
                 if group and group not in self._machines:
                     self._groups.setdefault(group, []).append(each["name"])
         self._resolver = Resolver(self.places, list_objects)
+        # The faults of whole machines, which the store does not have, by machine.
         self._failed = {fault.machine: fault for fault in machine_faults(entries_of(status))}
         self._resolver.is_api_down = self._is_api_down
         self._remembers = False
@@ -155,6 +157,7 @@ class Planner:
             raise UsageError(describe_outage(name, outage))
 
     def _stops_api(self, fault: Fault) -> bool:
+        """Return whether a fault stops the control plane or etcd, or cuts all its links."""
         hosts = {*SERVERS, *(host_of(self._status, name) for name in SERVERS)}
         if isinstance(fault, LinkFault):
             is_isolation = not fault.far and fault.impairment.loss == 100

@@ -1,4 +1,14 @@
-"""Turns the names that users write into targets, and checks that these exist."""
+"""Turns the names that users write into targets, and checks that these exist.
+
+A name alone can be ambiguous.  ``readings`` lists its meanings, and the ``Resolver`` takes the
+first that exists in the cluster:
+
+    web                    the machine web, else the pod web
+    deployment/web         the pod web in the namespace "deployment", else the Deployment web
+    shop/deployment/web    the Deployment web in the namespace shop
+    deployment/web#1       the pod that is replica number 1 of that Deployment
+    shop/app=web           the selector app=web in the namespace shop, else the label key shop/app
+"""
 
 from __future__ import annotations
 
@@ -116,6 +126,7 @@ class Resolver:
     def __init__(self, machines: Collection[str], list_objects: ListObjects) -> None:
         self._machines = machines
         self._list_objects = list_objects
+        # A resolver lists each kind only once.
         self._listed: dict[str, Sequence[Mapping[str, Any]]] = {}
         # Names are resolved with these while the API server is unavailable.
         self.remembered: Listings = {}

@@ -33,7 +33,7 @@ class StoredNode(NamedTuple):
     """The last addresses of a node.
 
     ``host`` is empty if another node has taken it.  A node that was recovered, and has not started
-    since, has only ``ip``.
+    since, has only ``ip``.  ``ip`` and ``ip6`` are emulated; ``host`` and the ports are real.
     """
 
     ip: int
@@ -60,7 +60,10 @@ class KnownNodes:
     deleted: AbstractSet[str] = frozenset()
 
     def recovering(self, traces: Iterable[tuple[str, int]]) -> KnownNodes:
-        """Add the nodes that stored no addresses; the first trace of a name or address applies."""
+        """Add the nodes that stored no addresses; the first trace of a name or address applies.
+
+        A *trace* is a node's name and emulated address, as found in its files or its Node object.
+        """
         stored = dict(self.stored)
         taken = {each.ip for each in stored.values()}
         for name, ip in traces:

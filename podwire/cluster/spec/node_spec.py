@@ -50,7 +50,7 @@ class NodeSpec:
     taints: tuple[dict[str, str], ...] = ()
     is_schedulable: bool = True
     has_kubelet: bool = True
-    # Ports of the host that lead to it.
+    # The ports of the host that are forwarded to this machine.
     published: tuple[PublishedPort, ...] = ()
     # What is on its disk when it first boots: texts by name, in its user's home, and images.
     files: dict[str, str] = field(default_factory=dict)

@@ -42,7 +42,7 @@ LOCALHOST: Final = "127.0.0.1"
 ETCD_PORT: Final = 2379
 API_PORT: Final = 6443
 KUBELET_PORT: Final = 10250
-# The design's one port for everything that has no dedicated encapsulation.
+# The raw IP tunnel port, for the packets between nodes that have no dedicated encapsulation.
 CARRIER_PORT: Final = 8473
 
 # 127.0-31 stay free for other programs (systemd-resolved uses 127.0.0.53, Debian 127.0.1.1).
@@ -117,6 +117,7 @@ class ClusterPlan:
     # The directory of the control sockets: ``run/`` of the directory, or another if that path is
     # too long (``sockets.py``).
     sockets: Path
+    # The X of 127.X.0.0/16; where all processes share 127.0.0.1, it selects the range of ports.
     loopback_range: int
     etcd_endpoints: tuple[str, ...]
     etcd_host: str
@@ -132,7 +133,7 @@ class ClusterPlan:
     roster: Roster | None = None
     # The nodes and clients of the other machines.
     remote: tuple[NodePlan, ...] = ()
-    # That of the programs in ``spec.kubernetes``, such as "1.34.3"; "" without them.
+    # The version of the programs in ``spec.kubernetes``, such as "1.34.3"; "" without them.
     kubernetes_version: str = ""
     # False if all processes share 127.0.0.1.
     has_separate_hosts: bool = True

@@ -19,7 +19,7 @@ from podwire.etcd.core.access import EtcdAccess
 
 # The layout of a cluster's directory.  Directories without a record are of the first one, too.
 FORMAT: Final = 1
-# That of a cluster with a real control plane.
+# The format of a cluster with a real control plane.
 REAL_FORMAT: Final = 2
 
 
@@ -38,7 +38,7 @@ class Record(NamedTuple):
 
     request: Request
     loopback_range: int
-    # That of the real control plane that last ran it, such as "1.34.3"; "" for the built-in one.
+    # The version of the real control plane that ran last, such as "1.34.3"; "" for the built-in.
     kubernetes_version: str = ""
 
     def to_json(self) -> str:

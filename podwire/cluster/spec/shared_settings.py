@@ -33,7 +33,7 @@ class SharedSettings(NamedTuple):
     server: str | None = None
     # The cluster file's field with the options, and with the content of a topology file.
     topology: dict[str, Any] | None = None
-    # The control plane chooses them at each start.
+    # The substitutes for host ports that are taken; the control plane chooses them at each start.
     moved_ports: MovedPorts = ()
     # See ``ClusterOptions``.
     policies_by_default: bool = True

@@ -157,7 +157,7 @@ class ClusterDirectory:
     def reopen(self, names: Iterable[str]) -> None:
         """Prepare the locked directory for a cluster that resumes from its files.
 
-        Links that were cut are whole again.
+        The faults that were stored in it end.
         """
         with report_unwritable(self.path):
             self._remove_run()
@@ -355,7 +355,7 @@ class ClusterDirectory:
         if self._holds_name():
             with contextlib.suppress(OSError, UsageError):
                 remove_contents(self.path)
-            # Next to a directory that remains, it shows that the next cluster may use that.
+            # If the directory remains, so does the lock file; see ``_reject_other_files``.
             if not os.path.lexists(self.path):
                 with contextlib.suppress(OSError):
                     self._lock_path.unlink()
@@ -367,7 +367,7 @@ class ClusterDirectory:
             self._lock = None
 
     def leave(self) -> None:
-        """Release lock and block; the directory stays until ``podwire down``.
+        """Release the lock and the loopback range; the directory stays until ``podwire down``.
 
         The last component removes the directory that ``run`` links to, which is outside the
         directory.

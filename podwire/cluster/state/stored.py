@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.restart_decision import Conflict
     from podwire.cluster.state.directory import ClusterDirectory
 
-# Where a node's root has them.
+# These three are relative to a node's root directory.
 _CNI_FOLDERS: Final = ("etc/cni/net.d", "etc/kubernetes/cni/net.d")
 PROVISIONED_VOLUMES: Final = "opt/local-path-provisioner"
 _POD_IPS: Final = "var/lib/cni/networks"
@@ -54,7 +54,7 @@ def stored_request(directory: Path) -> Request | None:
 
 
 def write_record(directory: Path, record: Record) -> None:
-    """Write it; raises OSError."""
+    """Store the record in a cluster's directory; raises OSError."""
     replace_file(directory / RECORD, record.to_json().encode())
 
 

@@ -87,12 +87,12 @@ class Supervisor:
         *,
         listener: socket.socket | None = None,
     ) -> None:
-        """``channel`` is the one of ``start_zygote``.
+        """``channel`` is the socket that ``start_zygote`` has returned.
 
-        ``on_progress`` is called while the cluster starts: when a component becomes ready, and now
-        and then.  ``lifetime`` is only shown in the status; the caller checks it and calls
-        ``stop``. ``credentials`` returns when the files are there that all components but etcd
-        need. ``listener`` is the API server's, where clients wait for it to come back.
+        ``on_progress`` is called while the cluster starts: when a component becomes ready, and
+        periodically.  ``lifetime`` is only shown in the status; the caller checks it and calls
+        ``stop``.  ``credentials`` returns when the files exist that all components but etcd need.
+        ``listener`` is the API server's socket, where clients wait while that server restarts.
         """
         self._listener = listener
         # The zygote's plan is the first one.
@@ -119,13 +119,16 @@ class Supervisor:
         # Why it stops; the first reason counts, unless the user takes it down later.
         self.end: End | None = None
         self._failure: str | None = None
+        # Why the cluster no longer accepts this machine; see ``reject``.
         self.rejection: str | None = None
+        # The error of a component that keeps crashing during the start.
         self._crash_loop: str | None = None
         # What the zygote could not do for any component.
         self._broken: PodwireError | None = None
         self._restarts: dict[str, asyncio.TimerHandle] = {}
         self._to_fork: deque[ComponentState] = deque()
         self._forks_in_flight = 0
+        # True once the zygote has died, after which nothing reports the exit of a component.
         self._orphaned = False
         self._tasks: set[asyncio.Task[None]] = set()
         self.laptop: NodePlan | None = None
@@ -328,6 +331,7 @@ class Supervisor:
         self._changed.set()
 
     def _exited(self, state: ComponentState, status: int) -> None:
+        """Restart an exited component with backoff, unless the exit was intended or is fatal."""
         code = os.waitstatus_to_exitcode(status)
         how = how_ended(code)
         state.pid, state.ready = 0, False
@@ -500,7 +504,7 @@ class Supervisor:
     async def _serve_heal(self, call: Call) -> None:
         """Heal one component, alongside the others in ``healing``; returns when it is ready.
 
-        While a server that it needs is at fault, it cannot be: then it has only been started.
+        While a fault stops a server that it needs, it cannot get ready, and is only started.
         """
         state = self._component(call)
         needed = {*SERVERS} - {state.component, *call.param("healing", list, [])}
@@ -533,7 +537,7 @@ class Supervisor:
         return None if self.machines is None else self.machines.view
 
     def _lacks_server(self, needed: Collection[str]) -> bool:
-        """Whether one of these is at fault, so that no node can become ready."""
+        """Return whether a fault stops one of these servers, so that no node can become ready."""
         if self._others is not None and self._others.has_failed(needed):
             return True
         return any(name in self.components and self.components[name].fault for name in needed)
@@ -541,7 +545,7 @@ class Supervisor:
     async def until_started(self, state: ComponentState, needed: Collection[str] = ()) -> None:
         """Wait for a component that was added; raises PodwireError if it only crashes.
 
-        It cannot be ready while one of the ``needed`` servers is at fault.
+        Returns early while a fault stops one of the ``needed`` servers.
         """
         while not (state.ready or self._stopping.is_set() or self._lacks_server(needed)):
             if state.repeated_exits >= MAX_SAME_CRASHES:

@@ -75,6 +75,7 @@ class NodeChanges(ABC):
         self._removing = asyncio.Lock()
         self._leaving: set[asyncio.Task[str | None]] = set()
         self._restarting: set[asyncio.Task[None]] = set()
+        # Unset while the other nodes forget a removed node, and its files are deleted.
         self._cleaned_up = asyncio.Event()
         self._cleaned_up.set()
         # The Kubernetes names of the nodes that were removed since the last addition.
@@ -125,8 +126,8 @@ class NodeChanges(ABC):
     async def handle_addition(self, call: Call) -> str:
         """Start one more node; returns its name when it is ready.  Empty parameters are chosen.
 
-        While a server that it needs is at fault, it is only started.  ``following`` names the nodes
-        that the caller will add next: if one of them would be rejected, this one is not added.
+        While a fault stops a server, the node is only started.  ``following`` names the nodes that
+        the caller will add next: if one of them would be rejected, this one is not added.
         """
         self._check_up()
         owner = self._owner

@@ -84,7 +84,9 @@ class Start:
         self._on_step = on_step
         self._credentials = credentials
         self._spawn, self._until, self._wake = spawn, until, wake
+        # The timeout of the start; None unless ``run`` is in progress.
         self._limit: asyncio.Timeout | None = None
+        # The steps that have prolonged the timeout, and the latest step of each component.
         self._steps: set[str] = set()
         self._last_steps: dict[str, str] = {}
         self._is_joining = False
@@ -109,7 +111,7 @@ class Start:
         return self._limit is not None and self._planned.get(state.component) is state
 
     def got_further(self, step: str) -> None:
-        """Prolong the start, unless it is for a component that only crashes and is ready again."""
+        """Report progress; a step prolongs the start only once, so a crash loop still times out."""
         if self._limit is not None and not self._limit.expired():
             self._prolong(step)
             self._report()
@@ -208,6 +210,7 @@ class Start:
         return True
 
     async def _until_ready(self, states: Sequence[ComponentState], but: int = 0) -> bool:
+        """Wait until at most ``but`` components are not ready; False if the cluster stops."""
         return await self._until(
             lambda: sum(not (state.ready or state.is_leaving) for state in states) <= but
         )
@@ -221,7 +224,7 @@ class Start:
     async def _call_all(
         self, names: Sequence[str], method: Callable[[NodeClient], Awaitable[bool | None]]
     ) -> list[str]:
-        """Call some at a time; returns those that have answered that they are not done."""
+        """Call a method of many nodes, a few at a time; return those that are not done yet."""
         waiting, unanswered, not_done = iter(names), set(names), list[str]()
 
         async def call() -> None:
@@ -259,6 +262,7 @@ class Start:
         return [name for name, state in self._components.items() if not state.ready]
 
     def _alone(self) -> list[str]:
+        """Return the nodes that still wait at the startup barrier."""
         return [name for name, state in self._components.items() if state.waits_at_barrier]
 
     def _report(self, lacks: Sequence[str] = ()) -> None:

@@ -48,10 +48,10 @@ if TYPE_CHECKING:
 
 # Longer error messages are truncated.
 MAX_ERROR_CHARS: Final = 4000
-# The wait status reported for a component that could not be forked: exit status 1, since others may
-# end.
+# The wait status of a component that could not be forked.  For exit status 1 the supervisor tries
+# again, which works once other processes have exited.
 FORK_FAILED: Final = 1 << 8
-# The exit status of a component that only the user can help.
+# The exit status for an error that only the user can fix.
 CANNOT_START: Final = 2
 # Matches all components that are not named in ``Preparations``.
 NODES: Final = ""

@@ -53,6 +53,7 @@ class HostFaults:
         self._changed()
         component = self._components[fault.machine]
         if not fault.keeps_state:
+            # ``Component.crash`` is a power failure, whereas the fault "crash" kills the programs.
             await (component.kill() if fault.kind == CRASH else component.crash())
         elif fault.kind == HANG:
             self._fabric.pause(component.host)

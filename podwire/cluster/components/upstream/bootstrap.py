@@ -199,7 +199,7 @@ async def write_classes(client: RestClient, config: ApiServerConfig, log: loggin
 
 
 async def write_metallb_namespace(client: RestClient) -> None:
-    """Create it in advance: an object in a missing namespace never reaches a webhook."""
+    """Create MetalLB's namespace early: an object in a missing one never reaches a webhook."""
     await _ensure(client, NAMESPACES, {"metadata": {"name": METALLB_NAMESPACE}}, ())
 
 
@@ -213,7 +213,7 @@ async def write_endpoints(client: RestClient, config: ApiServerConfig) -> None:
 
 
 async def keep_endpoints(client: RestClient, config: ApiServerConfig, log: logging.Logger) -> None:
-    """Restore those endpoints periodically, as upstream's reconciler does, until cancelled."""
+    """Repeat ``write_endpoints`` periodically, as upstream's reconciler does, until cancelled."""
     while True:
         await asyncio.sleep(PERIOD_S)
         try:

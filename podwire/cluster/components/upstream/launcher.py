@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Launcher:
-    """The programs run in ``group``; each method returns when its process exists."""
+    """Starts the programs as tasks of ``group``; each method returns when its process exists."""
 
     def __init__(
         self,

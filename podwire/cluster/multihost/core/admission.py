@@ -140,7 +140,7 @@ class Admission:
         return with_member(roster, replace(applicant, nodes=nodes, slot=slot))
 
     def add_node(self, roster: Roster, machine: str, name: str, ip: str) -> Roster:
-        """Append a node to a machine's; an empty name or address is chosen."""
+        """Add a node to a machine; choose its name or address if that is empty."""
         member = find_member(roster, machine)
         if len(member.nodes) >= MAX_NODES:
             raise UsageError(f"a machine has at most {MAX_NODES} nodes")
@@ -162,6 +162,7 @@ class Admission:
         return with_member(roster, replace(member, nodes=(*member.nodes, node)))
 
     def _entry(self, node: NodeSpec, host: str) -> RosterNode:
+        """Return a node's roster entry, without the subnets and gateways that are the defaults."""
         segment = self.spec.segment
         usual = (segment.address6(node.ip), segment.cidr6, segment.gateway6)
         is_usual = (node.ip6, node.network6, node.gateway6) == usual

@@ -104,6 +104,7 @@ class RosterEditor:
         return machine == self._keeper.roster.first.name or self._presence.is_linked(machine)
 
     async def _enroll(self, call: Call) -> Welcome:
+        """Serve an inquiry or an application; a known name is admitted only if it is not in use."""
         application = _checked(call.param("application", dict))
         name, host = application["machine"], call.param("host", str)
         if not application["request"]:

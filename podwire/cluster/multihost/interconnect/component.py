@@ -81,6 +81,7 @@ class Interconnect:
         mesh.on_link, mesh.on_change = self._attach, self._wake
         self._datagrams = Datagrams(mesh, directory, env.guard, own_host(plan))
         self._streams = Streams(mesh, directory, env, self._spawn, plan.socket("supervisor"))
+        # The stand-ins for what each machine always has, and those for its nodes' host ports.
         self._fixed = stand_ins.StandIns(self._stand_in, env, stand_ins.available_files)
         self._host_ports = stand_ins.StandIns(self._stand_in, env, self._room_for_host_ports)
         lists = plan.sockets / PORT_LISTS
@@ -88,6 +89,7 @@ class Interconnect:
         self._exchange.on_keys = self._streams.set_keys
         # The kinds and numbers of the ports at which one socket stands in for all nodes.
         self._shared: set[tuple[Kind, int]] = set()
+        # Whether there have been so many remote nodes that ports are shared; it is never reset.
         self._has_many = False
         # Replaced by a new one after each change of the roster or the links.
         self._changed = asyncio.Event()
@@ -242,6 +244,7 @@ class Interconnect:
         await self._until_applied(call.param("revision", int))
 
     async def _release(self, call: Call) -> None:
+        """Stop dropping this machine's datagrams after a reconnection; see ``Mesh.held_until``."""
         self._mesh.held_until = 0.0
 
     async def _links(self, call: Call) -> AsyncGenerator[list[LinkStatus]]:

@@ -67,7 +67,8 @@ class Datagrams:
         self._trusted_ports = self._held.ports if self._held else range(0)
         # The stand-ins for host ports, which also send the replies.
         self._host_ports: dict[Address, UnderlaySocket] = {}
-        # A socket for each client's machine and address, and the port that it uses.
+        # By a remote client's machine and address, and the host port that it sends to: the socket
+        # that sends for it here.  The least recently used one comes first.
         self._clients: dict[tuple[str, Address, Address], UnderlaySocket] = {}
 
     def close(self) -> None:
@@ -183,6 +184,7 @@ class Datagrams:
         origin = client_machine if kind == REQUEST else machine_of.get(source[0], "")
         target = client_machine if kind == REPLY else machine_of.get(destination[0], "")
         if origin != link.peer:
+            # Only the first machine may relay the datagrams of another one.
             peer = mesh.peers.get(origin)
             if peer is None or mesh.first is None or link.peer != mesh.first.member.name:
                 self._drop(link.peer, NOT_FROM_NODE)

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger(__name__)
 
-# Beyond this, the host with the most of them loses its oldest.
+# Beyond this many unauthenticated connections, the host with the most loses its oldest one.
 MAX_UNAUTHENTICATED: Final = 128
 ACCEPT_RETRY_S: Final = 0.5
 
@@ -90,7 +90,7 @@ class Listener:
         self._loop = asyncio.get_running_loop()
         self._warnings = RateLimitedWarnings()
         self._handshakes: set[asyncio.Task[None]] = set()
-        # With their hosts, the oldest first.
+        # The remote host of each handshake that is not authenticated yet, the oldest first.
         self._unauthenticated: dict[asyncio.Task[None] | None, str] = {}
         self._watch()
 

@@ -78,7 +78,7 @@ class RemoteView:
         )
 
     def states(self) -> tuple[dict[str, State], list[ActiveFault]]:
-        """Return their states in the topology, and their injected faults."""
+        """Return the topology states and the injected faults of the remote components."""
         states: dict[str, State] = {}
         faults = []
         for name, process, is_lost in self._remote():
@@ -91,7 +91,7 @@ class RemoteView:
         return states, faults
 
     def components(self) -> dict[str, ComponentState]:
-        """Return them without their process IDs, which mean nothing on this machine."""
+        """Return the remote components without their process IDs, which mean nothing here."""
         found = {}
         for name, process, is_lost in self._remote():
             state = found[name] = ComponentState(name)
