@@ -1,4 +1,4 @@
-"""The rule for a pod that crashes, waits, is unready or does not listen: what did it call last?
+"""Explains a pod that crashes, waits, is unready or does not listen by the calls that it made.
 
 No object states what a pod needs, but its node records the calls that fail.  The cause of such a
 call becomes the pod's cause if the pod needs the call (``necessity``), and is only mentioned
@@ -82,6 +82,7 @@ class Link(NamedTuple):
     pod: Object
     call: FailedCall | None = None
     cause: Finding | None = None
+    # Whether the pod fails because of the call, and not only along with it; see ``necessity``.
     is_needed: bool = False
     # Why the call's path cannot be followed, if that is the reason for the lack of a cause.
     absence: Finding | None = None

@@ -39,9 +39,9 @@ if TYPE_CHECKING:
 
 # Of one finding; ``podwire changes`` has the older ones.
 MAX_CHANGES: Final = 10
-# Each of them reads the whole journal, so the least fundamental ones get no changes.
+# Each finding costs a pass over the whole journal, so the least fundamental ones get no changes.
 MAX_FINDINGS: Final = 32
-# It restarts a workload's pods, and changes nothing else.
+# The annotation with which ``kubectl rollout restart`` replaces pods; it changes nothing else.
 _RESTART: Final = "kubectl.kubernetes.io/restartedAt"
 # The API server adds a volume with a random name to each pod.
 _TOKEN_VOLUME: Final = "kube-api-access-"

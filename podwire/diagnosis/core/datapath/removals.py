@@ -7,9 +7,8 @@ have used it.  For the rules of a firewall, the node itself is asked: see ``rule
 For a removed NAT rule, only its addresses, protocol, destination ports and devices are compared
 with the packet.
 
-A route, rule or sysctl that the user tried after another change had broken the path, and soon took
-back, is not restored.  Neither is a NAT rule that redirected a Service's port for less than two
-minutes.
+A removal is no suspect if the packet has since taken a newer route or NAT rule.  Neither is that of
+a NAT rule which redirected a Service's port for at most two minutes, and so only hid its failure.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Keeps a user's route, ip rule or address that also serves destinations outside the cluster.
 
-No walk can show that such destinations still work, because the hosts behind a VPN are not emulated.
-So the lookups are compared instead.  If a deletion changes one for a prefix outside the cluster's
-ranges, the remedy becomes an *exception*, which takes only those ranges out::
+A VPN's route can capture the cluster's packets, but deleting it cuts off the hosts behind the VPN.
+No walk shows that, as they are not emulated.  So if a deletion changes the route lookup for a
+prefix outside the cluster's ranges, the remedy becomes an *exception* for those ranges (right)::
 
     ip rule 5270 lookup 52            ip rule add pref 5269 to 10.244.0.0/16 lookup main
     10.0.0.0/8 dev wg0 table 52       ip route add throw 10.244.0.0/16 table 52

@@ -160,7 +160,7 @@ def _is_between_machines(flow: Flow, evidence: Evidence) -> bool:
 def judged(
     finding: Finding, removal: Removal, plan: Removal | None, objection: str, evidence: Evidence
 ) -> Finding:
-    """Return a finding with the commands of ``plan``, the ``narrowed`` removal, or with none."""
+    """Apply the result of a trial to a finding's remedy; ``plan`` is the ``narrowed`` removal."""
     if kept := first_overlap(removal, evidence):
         deletion, overlap = kept
         ranges = listed(overlap.diverted, "ranges")

@@ -140,7 +140,7 @@ def _restarts(pod: Object, name: str, detail: str, evidence: Evidence) -> tuple[
 
 
 def _unreadiness(pod: Object, name: str, detail: str, evidence: Evidence) -> tuple[str, str, str]:
-    """Return the same for a container whose readiness probe has failed."""
+    """Return the participle, the reason and the remedy for a failed readiness probe."""
     remedy = Remedy(
         f"Correct what the readinessProbe of container {name} tests, or raise its "
         f"failureThreshold; see",

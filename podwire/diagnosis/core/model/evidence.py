@@ -89,7 +89,7 @@ class Evidence:
     reasons: Mapping[Question, Sequence[tuple[str, Reason]]] = field(default_factory=dict)
     # By machine and packet: the change of a firewall without which the packet would pass.
     blocking_changes: Mapping[tuple[str, DroppedPacket], NodeChange] = field(default_factory=dict)
-    # How a failing flow fares without a change of a kernel, for those that were tried.
+    # The result of each trial: what taking back a change of a kernel does to a failing flow.
     undo_repairs: Mapping[tuple[Flow, Trial], Effect] = field(default_factory=dict)
     # The journal's changes of objects, oldest first, and today's version of each of these objects
     # that exists.  The changes on a machine are in its ``NodeState.history``.
@@ -107,7 +107,7 @@ class Evidence:
     healable: frozenset[str] = frozenset()
     # False if the components were started separately, in terminals or containers.
     is_supervised: bool = True
-    # Those of them that are stopped, frozen or disconnected, by name.
+    # The separately started components that are stopped, frozen or disconnected, by name.
     outages: Mapping[str, Outage] = field(default_factory=dict)
     # The stopped nodes among them, by address; they are not in the topology.
     stopped_owners: Mapping[str, str] = field(default_factory=dict)
