@@ -6,7 +6,11 @@ from typing import NamedTuple
 
 
 class Rack(NamedTuple):
-    """``number`` selects its addresses and AS; ``nodes`` is None if the file gives no count."""
+    """A group of nodes behind one or two ``routers``.
+
+    ``number`` is its index in ``racks``, and selects its addresses and AS.  ``nodes`` is None if
+    the file gives no count.
+    """
 
     name: str
     number: int

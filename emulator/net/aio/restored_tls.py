@@ -1,6 +1,8 @@
 """TLS for a connection that moves to the emulated network while both its ends are in one process.
 
-The handshake takes place in memory, so the network carries only application data.
+Such a connection (``shortcut.py``) may have begun without TLS, but a capture must not show its
+tokens and Secrets.  It is already open, so the handshake takes place in memory, and the network
+carries only application data.
 """
 
 from __future__ import annotations

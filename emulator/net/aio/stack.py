@@ -85,8 +85,8 @@ class StackPing:
         self._now = asyncio.get_running_loop().time
         # When each answer in the socket's queue came.
         self._stamps: deque[float] = deque()
-        # How long the last one that was received had been there: no part of a round trip, as for
-        # programs that ask Linux for SO_TIMESTAMP.
+        # How long the last received response had waited in that queue.  It does not count in the
+        # round-trip time, as with SO_TIMESTAMP.
         self.waited_s = 0.0
         sock.notify = self._note_arrival
 
@@ -155,7 +155,7 @@ class StackNetwork(AsyncioNetwork):
         self.resolver = resolver
         # The first sequence number of its connections, by which a trace recognizes its own.
         self.iss: int | None = None
-        # Only a container's programs have one.
+        # Records outgoing connections and their results; None outside containers.
         self.call_log: CallLog | None = None
 
     def with_resolver(self, make: Callable[[StackNetwork], Resolver]) -> StackNetwork:
@@ -236,7 +236,10 @@ class StackNetwork(AsyncioNetwork):
     # -- TCP -----------------------------------------------------------------------------------
 
     def set_min_rto(self, port: int, seconds: float) -> None:
-        """Let new TCP connections of a port retransmit and acknowledge later, as both ends must."""
+        """Set the minimum retransmission timeout of new TCP connections from or to a port.
+
+        It also delays their ACKs, so both ends must set it.
+        """
         self._table.min_rto_s[port] = seconds
 
     async def create_connection[P: asyncio.BaseProtocol](

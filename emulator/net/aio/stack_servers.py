@@ -100,7 +100,7 @@ class ServerNetwork:
         protocol = factory()
         layer = self._movable(protocol, server, ssl is not None)
         if server.socket:
-            # It is not there while the server starts again: then its port lets clients wait.
+            # The unix socket is missing while the server restarts; clients then wait at its port.
             with contextlib.suppress(OSError):
                 await self.loop.create_unix_connection(lambda: layer, server.socket)
                 return layer, protocol

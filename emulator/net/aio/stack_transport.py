@@ -150,7 +150,8 @@ class StackTransport(asyncio.Transport):
 
     # Lets loop.start_tls() run TLS over it.
     _start_tls_compatible = True
-    # asyncio reads once in each iteration of the loop, so a task can still reply to the last data.
+    # Whether EOF is delivered one iteration of the loop after the last data, as by asyncio's own
+    # transports, so that a task can still reply to that data.
     _defers_eof = False
 
     def __init__(
@@ -294,7 +295,7 @@ class StackTransport(asyncio.Transport):
         beyond = self._connection.send_queue - self._send_buffer
         if beyond <= 0:
             return 0
-        # It grows with what may be on its way.
+        # The send buffer grows to the number of bytes that may be in flight.
         sender = self._connection.snd
         more = min(sender.cc.cwnd, sender.max_window, sender.max_flight) - self._send_buffer
         return max(0, beyond - max(0, more))
@@ -365,7 +366,7 @@ class StackTransport(asyncio.Transport):
         if server is not None:
             self._server = None
             server._detach(self)  # type: ignore[attr-defined]
-        # Without this reference cycle, a connection is freed without the garbage collector.
+        # Break the reference cycle, so that freeing a connection needs no garbage collection.
         protocol, self._protocol = self._protocol, _NO_PROTOCOL
         protocol.connection_lost(error)
 

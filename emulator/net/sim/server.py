@@ -29,7 +29,7 @@ class SimServer(asyncio.AbstractServer):
     """Both a listening socket and its asyncio server; connections wait until ``serve``."""
 
     family = socket.AF_INET
-    # As of ``GuardedSocket``.
+    # Servers set it as they do on a ``GuardedSocket``; it has no effect here.
     tls: ssl.SSLContext | None = None
     # Whether a TLS server also accepts plaintext connections.
     accepts_plaintext = False

@@ -1,5 +1,9 @@
 """GSO and GRO: split outgoing TCP super-segments, and coalesce incoming segments.
 
+Passing each MSS-sized segment through the stack is slow.  A *super-segment* (GSO packet) is one IP
+packet with the payload of many segments, ``gso_size`` bytes each, and no valid TCP checksum.  It
+passes the stack once, and is split only where single segments are needed.
+
 An IPv6 super-segment has no extension headers.  In VXLAN over IPv6, its UDP checksum is 0.
 
 Source: net/ipv4/tcp_offload.c (tcp_gso_segment, tcp_gro_receive), net/ipv4/af_inet.c.

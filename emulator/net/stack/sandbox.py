@@ -1,5 +1,9 @@
 """Runs imagined packets through a kernel's real packet path, without side effects.
 
+To predict what happens to a connection, real probes would have to change conntrack, counters and
+neighbor tables, and reach programs.  An *imagined* packet takes the same code path, but leaves
+nothing behind (see ``emulator/host/control/walks.py``).
+
 Inside ``Sandbox.entered()``, which must not await anything, two mechanisms protect the kernel:
 
 - State that is cheap to replace is swapped for the sandbox's, or restored afterwards: conntrack
@@ -8,8 +12,8 @@ Inside ``Sandbox.entered()``, which must not await anything, two mechanisms prot
   neighbors, forwarding databases, impairments, and the devices through which packets leave.
 
 A sandbox keeps what its packets have taught the kernel, so replies find their connections when it
-is entered again.  Where the kernel would draw or hash, the ``Surroundings`` choose.  Only
-impairments that lose every packet apply, and rate limits are never exceeded.
+is entered again.  The ``Surroundings`` decide random and hashed choices.  Only impairments that
+lose every packet apply, and rate limits are never exceeded.
 
 Each connection starts without path MTUs, because a learned one hides a black hole only until it
 expires.  Nor does it see those of other imagined connections: two nodes that use each other's node

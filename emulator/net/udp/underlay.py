@@ -84,7 +84,7 @@ class UnderlayDriver(PeerTable):
         """
         super().__init__(device, shared_host, on_unknown_source)
         self._is_local_peer = is_local_peer
-        # Its cached results, for the peers that were sent GSO packets.
+        # The cached results of ``is_local_peer``, by the peer's emulated address.
         self._local_peers: dict[int, bool] = {}
         self._host = host
         self._ports = (vxlan_port, carrier_port)
@@ -105,8 +105,8 @@ class UnderlayDriver(PeerTable):
         self._sources: list[UnderlaySocket] = []
         self._by_port: dict[int, UnderlaySocket] = {}
         self._sockets: list[UnderlaySocket] = []
-        self._idle_at = 0.0
-        # An observer of the datagrams replaces it before ``start``.
+        self._idle_at = 0.0  # from this time on, ``_send_now`` sends without batching
+        # To observe the datagrams, replace this factory before ``start``.
         self.create_socket: Callable[..., UnderlaySocket] = UnderlaySocket
 
     async def start(self) -> None:

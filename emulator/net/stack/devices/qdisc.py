@@ -66,7 +66,7 @@ class Qdisc:
     def __init__(
         self, kind: str, handle: int, link: ImpairedLink, *, is_of_pod: bool = False
     ) -> None:
-        """``is_of_pod``: it is the bandwidth limit that a pod was created with, and no fault."""
+        """``is_of_pod`` marks the bandwidth limit that a pod was created with: not a fault."""
         self.is_of_pod = is_of_pod
         self.kind = kind
         self.handle = handle

@@ -56,7 +56,11 @@ _Key = tuple[object, bytes]
 
 
 class _Miss:
-    """A packet for the slow path: its log, and the keys of the entries to make from that."""
+    """A packet for the slow path: its log, and the keys of the entries to create from that.
+
+    ``key`` is for a dedicated entry.  ``place``, where the packet enters the kernel, is for a
+    shared entry.  Each is None if no such entry is to be created.
+    """
 
     __slots__ = ("flow", "key", "place")
 
@@ -109,12 +113,12 @@ class FlowCache:
     def __init__(self, kernel: Kernel) -> None:
         self._kernel = kernel
         self._entries: dict[_Key, FlowEntry] = {}
-        self._seen: set[_Key] = set()
+        self._seen: set[_Key] = set()  # UDP flows that have had their first datagram
         self._shared = SharedEntries()
         self._generation = 0
         # The value of ``hits`` at which the recent entries have paid for themselves.
         self._break_even = 0
-        self._repeats: dict[object, int] = {}
+        self._repeats: dict[object, int] = {}  # packets counted by ``_is_too_rare``
         self.hits = 0
         self.misses = 0
 
@@ -215,7 +219,7 @@ class FlowCache:
     ) -> _Miss | None:
         """Handle a packet by a shared entry, or return what to learn from its slow path.
 
-        ``key`` is None if it can have no dedicated entry, and ``place`` if it needs one.
+        ``key`` is None if the packet can have no dedicated entry, ``place`` if no shared entry.
         """
         if place is not None:
             result = self._shared.run(place, data, prefix, gso_size, self._kernel.clock())

@@ -81,7 +81,9 @@ class _Path:
     __slots__ = ("entries", "table")
 
     def __init__(self, table: ConntrackTable | None) -> None:
+        # None if these addresses' connections are not tracked.
         self.table = table
+        # By ``_kind_of`` (None if untracked); for VXLAN also by that and the outer source port.
         self.entries: dict[object, SharedEntry | None] = {}
 
 

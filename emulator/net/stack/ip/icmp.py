@@ -77,6 +77,7 @@ class IcmpLayer(ABC):
         self.received: dict[int, int] = defaultdict(int)
         self.sent: dict[int, int] = defaultdict(int)
         self._peers: dict[int, TokenBucket] = {}
+        # By destination: the learned MTU, and when it expires.
         self.path_mtus: dict[int, tuple[int, float]] = {}
         # Only IPv4 has redirects.
         self.redirects: Redirects | None = None
@@ -228,7 +229,7 @@ class IcmpLayer(ABC):
             self.path_mtus = learned | self.path_mtus
 
     def cached_destinations(self) -> list[int]:
-        """The destinations for which a router's report is in force."""
+        """Return the destinations that have a learned path MTU or a redirect."""
         found = [dst for dst in list(self.path_mtus) if self.path_mtu(dst) is not None]
         return sorted({*found, *(self.redirects.destinations() if self.redirects else ())})
 
@@ -256,7 +257,7 @@ class IcmpLayer(ABC):
     def send_redirect(self, packet: Packet, gateway: int) -> None:
         """Tell the source of ``packet`` to use another gateway for its destination."""
         if self._may_answer(packet, icmpv4.REDIRECT):
-            # A redirect does not end the packet's way, so it is no part of its trace.
+            # The packet is still forwarded, so the redirect is not part of its trace.
             self._send(packet, icmpv4.REDIRECT, icmpv4.HOST, gateway, None)
 
     def _send(self, packet: Packet, kind: int, code: int, rest: int, trace: Trace | None) -> bool:
@@ -278,7 +279,7 @@ class IcmpLayer(ABC):
         return True
 
     def _allowed(self, to: int, reason: IcmpError) -> bool:
-        """icmp_ratelimit; path MTU discovery and the host's own packets are never limited."""
+        """Apply icmp_ratelimit, except to path MTU discovery and the host's own packets."""
         if reason is IcmpError.TOO_BIG:
             return True
         if self._ns.is_local(to) or self._ns.kernel.sandbox is not None:

@@ -80,6 +80,7 @@ class ConnectionTable:
         self.real_calls: CallLog | None = None
         self._ready: deque[TcpConnection] = deque()
         self._replies: deque[tuple[bytes, str]] = deque()  # packets and their scopes
+        # Timers as (time, tie-breaker, connection); only an entry at its ``timer_at`` is valid.
         self._heap: list[tuple[float, int, TcpConnection]] = []
         self._heap_count = 0
         self._ident = rng.getrandbits(16)
@@ -125,7 +126,7 @@ class ConnectionTable:
         return max(MIN_MSS, mtu - family_of(key[2]).header_len - tcp.HEADER_LEN)
 
     def _iss(self, key: Key) -> int:
-        """RFC 6528: a clock of 4 µs plus a keyed hash of the four-tuple."""
+        """Return an initial sequence number: a 4 µs clock plus a keyed hash (RFC 6528)."""
         return (int(self._clock() * 250_000) + keyed_hash(self._secret, key)) & SEQ_MASK
 
     def _leave_syn_queue(self, key: Key, listener: TcpListener) -> None:

@@ -154,7 +154,7 @@ class ConntrackTable:
         # The entries that a full table considers next for removal: a copy, renewed when it is used
         # up.
         self._removal_candidates: Iterator[Connection] = iter(())
-        self._removal_credit = 0.0
+        self._removal_credit = 0.0  # the fraction of an entry that ``_early_drop`` has left over
         self._sweep_at: float | None = None
         # The newest unconfirmed connection: an ICMP error or RST the stack sends in reply to its
         # first packet belongs to it (the kernel attaches the connection by nf_ct_attach).
@@ -531,7 +531,7 @@ class ConntrackTable:
         return True
 
     def _advance_tcp(self, connection: Connection, packet: Packet, reply: bool) -> bool | None:
-        """Return True if it is a normal segment, None if it only passes, False if it is INVALID."""
+        """Update the TCP state; False for an INVALID segment, None for one that only passes."""
         old = connection.tcp_state
         kind = SEGMENT_KINDS[tcp.flags_of(packet.data, packet.header_len) & 0x3F]
         new = TRANSITIONS[reply][kind][old]
