@@ -1,4 +1,7 @@
-"""Whether file permissions can deny anything; in old browser sessions, they cannot."""
+"""Switches off file permissions for the replay of old browser sessions.
+
+A session that 0.7.0 or earlier stored ran without them, so its inputs could now be denied.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ def are_permissions_checked() -> bool:
 
 @contextlib.contextmanager
 def checking_permissions(are_checked: bool) -> Generator[None]:
-    """Set that for this block, and for the tasks and virtual-time clusters that it starts."""
+    """Switch the checks on or off for a block, and its tasks and virtual-time clusters."""
     token = _are_checked.set(are_checked)
     try:
         yield

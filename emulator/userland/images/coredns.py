@@ -56,15 +56,16 @@ class CoreDns:
         self._ctx = ctx
         self._version = version
         self._names = ClusterNames()
+        # The running informers, and the handler of each resource that the plugins need.
         self._followed: dict[Resource, Informer] = {}
         self._wanted: dict[Resource, Changed] = {}
-        self._can_reach = asyncio.Event()
+        self._can_reach = asyncio.Event()  # set once the API server is reachable
         self._digest = ""
         self._file = flag_value(ctx.argv, "conf", "Corefile")
         self._tasks: list[asyncio.Task[None]] = []
-        self._wants_more = asyncio.Event()
+        self._wants_more = asyncio.Event()  # wakes ``_follow`` to start new informers
         self._lameduck_s = 0.0
-        self._endpoints: dict[tuple[str, int], str] = {}
+        self._endpoints: dict[tuple[str, int], str] = {}  # the HTTP plugin at each address
         self._loaded: list[ServerBlock] = []
         self._serving: DnsServer | None = None
 
@@ -77,7 +78,7 @@ class CoreDns:
         return self._ctx.files.read(path).decode("utf-8", "replace")
 
     def _corefile(self, instead: str | None) -> str:
-        """The text of the Corefile, or one to put there; raises CorefileError."""
+        """Return the Corefile's text, or ``instead`` if the file exists; raises CorefileError."""
         name = self._file
         try:
             text = self._read(name if name.startswith("/") else f"/{name}")
@@ -165,7 +166,7 @@ class CoreDns:
         self._tasks.append(group.create_task(work))
 
     def _watch(self, server: DnsServer) -> None:
-        """Follow what the plugins need, once the API server can be reached."""
+        """Ask ``_follow`` to watch the resources that a server's plugins need."""
         if server.uses_cluster:
             self._wanted = {
                 NAMESPACES: self._names.namespace_changed,

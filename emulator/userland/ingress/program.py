@@ -75,9 +75,9 @@ NGINX_VERSION: Final = "1.27.1"
 FAKE_SUBJECT: Final = "CN=Kubernetes Ingress Controller Fake Certificate,O=Acme Co"
 # The Service and the ConfigMap of the cluster's built-in controller.
 BUILT_IN: Final = f"ingress-nginx/{CONFIG_MAP}"
-# Changes that come together are obeyed together.
+# Changes within this time are applied together.
 DEBOUNCE_S: Final = 0.05
-# After the API server has not taken the status of an Ingress.
+# The wait after a failed update of an Ingress's status.
 RETRY_S: Final = 5.0
 
 
@@ -114,12 +114,13 @@ class IngressController:
         self._known = Known(
             services.lister, slices.lister, secrets.lister, self._external.addresses
         )
-        self._text = ""
-        # By the keys of the Secrets in use: what is in them, and its file; "" if it is wrong.
+        self._text = ""  # the last rendered configuration, including rejected Ingresses
+        # By the keys of the Secrets in use: the PEM data, and its file, or "" if it is invalid.
         self._certificates: dict[str, tuple[bytes, str]] = {}
-        # Ingresses that nginx refused, with its words, and annotations that were named in the log.
+        # What has been logged: nginx's error for each rejected Ingress, and unknown annotations.
         self._rejected: dict[str, str] = {}
         self._reported: dict[str, None] = {}
+        # The keys of the Ingresses that get an address, and of those that nginx rejects now.
         self._served: dict[str, None] = {}
         self._ignored: set[str] = set()
         # Why rules are not served, by the keys of their Ingresses.
@@ -261,7 +262,7 @@ class IngressController:
         return ""
 
     def _sound(self, ingresses: Sequence[Object], certificates: dict[str, str]) -> list[Object]:
-        """Leave out the Ingresses that nginx rejects: the others must keep working."""
+        """Return the Ingresses that nginx accepts: an invalid one must not break the others."""
         sound = []
         for ingress in ingresses:
             text = configuration(read_hosts([ingress], self._known, self._defaults), certificates)
@@ -283,7 +284,7 @@ class IngressController:
     def _write_certificates(self, secrets: Iterable[str]) -> dict[str, str]:
         """Write the certificates of these Secrets; returns their files by the keys of the Secrets.
 
-        One that nginx would reject is left out, as all hosts would stay as they are.
+        An invalid certificate is left out, because it would fail the reload for all hosts.
         """
         files = self._ctx.files
         if not files.is_dir(CERTIFICATES):
@@ -323,7 +324,7 @@ class IngressController:
     async def _publish(self) -> bool:
         """Write the address of the published Service into the status of the Ingresses.
 
-        False if the API server has not taken it for all.
+        Returns False if an update has failed.
         """
         wanted = self._addresses
         if not wanted:

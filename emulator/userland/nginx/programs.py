@@ -77,9 +77,9 @@ class Master:
     )
 
     running: Final[weakref.WeakKeyDictionary[Files, Master]] = weakref.WeakKeyDictionary()
-    # Set when one listens, for the command that has started it.
+    # Set when a master listens, for the command that has started it.
     started: Final[weakref.WeakKeyDictionary[Files, asyncio.Event]] = weakref.WeakKeyDictionary()
-    # Those that ``nginx`` without "daemon off" has started.
+    # The background masters, which ``nginx`` without "daemon off" has started.
     daemons: Final[weakref.WeakKeyDictionary[Files, asyncio.Future[int]]] = (
         weakref.WeakKeyDictionary()
     )
@@ -119,7 +119,7 @@ class Master:
         return self._site.page(request, status)
 
     async def load(self) -> bool:
-        """Obey the configuration as it is now; False if it has an error, then the old one stays."""
+        """Load or reload the configuration; False after an error, which keeps the old one."""
         ctx = self.ctx
         site: DefaultSite | ConfiguredSite
         tls: dict[tuple[str, int], ssl.SSLContext] = {}
@@ -160,7 +160,7 @@ class Master:
         return True
 
     def _tls_at(self, address: tuple[str, int]) -> ssl.SSLContext:
-        """Certificates by the names that clients ask for, as the newest configuration has them."""
+        """Return a context that selects a certificate by SNI, from the newest configuration."""
         from podwire.emulator.userland.nginx.secure import choosing_context
 
         def choose(name: str) -> ssl.SSLContext | None:
@@ -209,7 +209,7 @@ class Master:
                 await self._service.drain()
 
     def _log_start(self) -> None:
-        """Log what scripts wait for, unless the pod has a custom ``nginx.conf`` or log."""
+        """Log the startup notices that scripts wait for, unless nginx.conf or logs are custom."""
         files = self.ctx.files
         if numbers_of(self._version) < NOTICES_SINCE or files.is_dir(LOGS):
             return

@@ -77,7 +77,7 @@ class _Connection(asyncio.Protocol):
             self._daemon.flush()
 
     def pause_writing(self) -> None:
-        """The client reads slowly: take nothing more of it until it has read."""
+        """Stop reading requests until a slow client has read its replies."""
         self.congested = True
         if self.transport is not None:
             self.transport.pause_reading()
@@ -199,7 +199,7 @@ class _Daemon:
         return listeners
 
     async def _wait(self) -> None:
-        """Until the end, with its messages."""
+        """Wait for SIGTERM or SHUTDOWN, then save if required and log the shutdown."""
         async with asyncio.TaskGroup() as group:
             tasks = [group.create_task(event.wait()) for event in (self._around.stop, self._ended)]
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)

@@ -14,7 +14,7 @@ from podwire.emulator.userland.shell.context import STDIO_BYTES
 if TYPE_CHECKING:
     from podwire.emulator.userland.program_io import ByteSink
 
-# A program may print nothing, or never end.  So many of its steps take some milliseconds.
+# A program that loops without output must also let other tasks run, every few milliseconds.
 MAX_BATCH_STEPS: Final = 1024
 
 

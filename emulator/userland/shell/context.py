@@ -231,8 +231,9 @@ class ShellContext:
     tools: Tools = MODERN.tools
     interrupt: asyncio.Event = field(default_factory=asyncio.Event)
     cwd: str = "/"
+    # ``$?``; inside a command, ``read_input`` sets it to 1 if a file cannot be read.
     status: int = 0
-    depth: int = 0
+    depth: int = 0  # of nested shells, which the interpreter limits
     tty: bool = False
     send_prompt: Callable[[str], Awaitable[None]] | None = None
     edit: Callable[[str, str, bytes | None], Awaitable[bytes | None]] | None = None
@@ -263,7 +264,7 @@ class ShellContext:
     console: Console | None = None
     # Loads the parsers of the cluster's control protocols, for tcpdump.
     message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
-    # The duration of each iteration of a shell's loop.
+    # The sleep in each iteration of a shell's loop; with 0, an endless loop stops virtual time.
     loop_pause_s: float = 0.0
 
     @property

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
 # As in ext4, whatever the host's file system is.
 DIRECTORY_BYTES: Final = 4096
-# File systems round their times down.
+# When this process started, less a margin because file systems round their times down.
 _HOST_STARTED_AT: Final = time.time() - 2
 
 
@@ -169,7 +169,7 @@ class DiskFiles:
         self._forget(path)
 
     def _forget(self, path: str) -> None:
-        """The next file of that name is a new one."""
+        """Remove a path's recorded permissions, which a new file of that name must not inherit."""
         self._permissions.pop(normalize(path), None)
 
     def listdir(self, path: str) -> list[str]:
@@ -266,6 +266,6 @@ class DiskFiles:
             mtime = self._path(path).stat().st_mtime
         clock = self._virtual_clock
         if clock is not None and _HOST_STARTED_AT <= mtime <= time.time():
-            # The host has dated it, because Podwire itself wrote it.
+            # Podwire wrote the file directly, so it has the host's time; use the clock's start.
             return clock.time() - clock.monotonic()
         return mtime

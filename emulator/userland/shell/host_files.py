@@ -63,7 +63,7 @@ def make_host_path(root: Path, path: str, kind: str) -> None:
 
 
 class HostFiles(MemoryFiles):
-    """Everything is read from the node's disk when it is asked for, and written there."""
+    """The files of a hostPath volume; each read and write goes to the node's disk."""
 
     def __init__(self, clock: Callable[[], float], root: Path, path: str) -> None:
         """``path`` is below ``root``, the node's root."""
@@ -104,7 +104,7 @@ class HostFiles(MemoryFiles):
         return b""
 
     def clear(self) -> None:
-        """Nothing: they are the node's."""
+        """Do nothing: the files belong to the node."""
 
     def _on_write(self, name: str, data: bytes, *, append: bool) -> None:
         self._node.write(self.at(name), data, append=append)
@@ -138,7 +138,7 @@ class _NodeFile(LargeFile):
 
 
 class _Nothing(PathTable[None]):
-    """The node knows its directories itself."""
+    """A table of directories that stays empty, because the node's disk has them."""
 
     def __setitem__(self, name: str, value: None) -> None: ...
     def __delitem__(self, name: str) -> None: ...

@@ -23,7 +23,7 @@ _PIECE_BYTES: Final = 1024 * 1024
 
 
 class KeptFiles(MemoryFiles):
-    """Begins with what the directory has, and writes every change to it.
+    """A write-through copy of a directory on the node's disk.
 
     The directory is read when the first file is asked for.  Real programs work on it themselves:
     what they write later is not seen here.
@@ -55,7 +55,7 @@ class KeptFiles(MemoryFiles):
 
     @property
     def folder(self) -> Path:
-        """The directory on this machine's disk."""
+        """The directory on the host's disk."""
         return self._root / self._base.strip("/")
 
     def _opened(self) -> MemoryFiles:

@@ -43,9 +43,10 @@ class Trail:
 
     request: Request
     reply: Reply = field(default_factory=Reply)
+    # The directive of the plugin that replied, and the ``rewrite`` rule that applied before.
     answerer: Directive | None = None
     rewrite: Directive | None = None
-    # The name that the rule made of the query's, if it changed that.
+    # The query's name after that rule; "" if the name is unchanged.
     rewritten: str = ""
     # The zone of the server block, and the server to which the query was forwarded.
     zone: str = ""
@@ -154,7 +155,7 @@ class DryRun:
         return next(filter(None, ports), None)
 
     def query(self, port: Port, question: Request) -> Trail:
-        """Answer one query; a cache is the answerer only if it differs from the other plugins."""
+        """Answer one query; a live cache is the answerer only if its records are different."""
         request = replace(question, client=CLIENT, now=self._given.now())
         trail = self.trail = Trail(request, zone=matching_zone(request.name, tuple(port.zones)))
         trail.reply = self._reply(port, request, MAX_HOPS)
@@ -201,7 +202,7 @@ class DryRun:
         return final
 
     def unanswered(self, port: Port, check: Check) -> Outcome | None:
-        """Resolve a name while no upstream server responds; None if it asks none.
+        """Resolve a name while no upstream server responds; None if none is queried.
 
         The outcome has the first query that is forwarded.
         """

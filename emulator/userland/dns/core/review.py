@@ -255,7 +255,7 @@ class _Review:
     # Search domains
 
     def _captured(self, asked: Sequence[Check]) -> dict[Check, Outcome]:
-        """Return the lookups that end in a pod's search domain, unless the Corefile is newer."""
+        """Return the lookups that end in a pod's search domain, unless CoreDNS changed later."""
         exposed = [check for check in asked if check.service and _has_own_domain(check, self._zone)]
         captured = {}
         for check, outcome in self._bench.outcomes(self._stored, exposed).items():
@@ -299,7 +299,7 @@ class _Review:
         return expected
 
     def _has_lost_target(self, outcome: Outcome) -> bool:
-        """Return whether a change has left a rule that leads a working name to no Service."""
+        """Return whether a name that resolved before a change is rewritten to no Service."""
         if outcome.addresses or not under(outcome.trail.rewritten, self._zone):
             return False
 

@@ -29,8 +29,8 @@ _KUBECTL: Final = ("kubectl", "-n", _NAMESPACE)
 _RESTART: Final[Sequence[str]] = (*_KUBECTL, "rollout", "restart", "deployment", "coredns")
 _SHOW: Final[Sequence[str]] = (*_KUBECTL, "get", "configmap", "coredns", "-o", "yaml")
 _DEPLOYMENT: Final = ("Deployment", "coredns", _NAMESPACE)
-# If no edit of the Corefile opens a port, the mistake is in the probe or the Service.
 _LOOP: Final = "the address of Service kube-dns, where the queries loop"
+# If no edit of the Corefile opens a port, the mistake is in the probe or the Service.
 _KINDS: Final = {
     ConfigDefect.PROBE: "pod-probe",
     ConfigDefect.PORT: "target-port",

@@ -82,7 +82,7 @@ class _Httpd:
         self._level = _LEVELS.index(level) if level in _LEVELS else len(_LEVELS)
 
     def write(self, place: str, line: str) -> None:
-        """A line for a log: a file, or one of the container's streams."""
+        """Write a line to a log: a file, or one of the container's streams."""
         match place:
             case "/proc/self/fd/1" | "/dev/stdout":
                 self._ctx.print(line)
@@ -96,7 +96,7 @@ class _Httpd:
                     self._ctx.print_error(line)
 
     def log(self, source: str, text: str, client: str = "") -> None:
-        """A line of the error log; ``source`` is module and level."""
+        """Write a line to the error log if ``LogLevel`` allows; ``source`` is "module:level"."""
         level = source.rpartition(":")[2]
         if level != "notice" and _LEVELS.index(level) > self._level:
             return
@@ -205,7 +205,7 @@ class _Httpd:
     async def _forward(
         self, request: web.BaseRequest, info: RequestInfo, to: Forward
     ) -> SiteResponse:
-        """Pass a request on; what cannot be reached gives 503, what answers wrongly 502."""
+        """Proxy a request: 502 for an invalid response, 503 if unreachable, 504 on a timeout."""
         body = await body_of(request)
         place = bracketed(to.host) if to.port == 80 else join_host_port(to.host, to.port)
         here = info.headers.get("host", "")

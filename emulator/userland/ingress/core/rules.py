@@ -46,7 +46,7 @@ ANNOTATIONS: Final = frozenset(
 
 
 class Known(NamedTuple):
-    """The objects that decide, as the API server has them; slices have the index BY_SERVICE."""
+    """The API objects to which Ingresses refer; ``slices`` must have the index BY_SERVICE."""
 
     services: Lister
     slices: Lister
@@ -63,7 +63,10 @@ class Backend(NamedTuple):
 
 
 class Rule(NamedTuple):
-    """Where requests for a path go; ``kind`` is the pathType, ``options`` are annotations."""
+    """Where requests for a path go; ``kind`` is the pathType, ``options`` are annotations.
+
+    ``backend`` is None without a Service port to forward to.  ``ingress`` is NAMESPACE/NAME.
+    """
 
     path: str
     kind: str
@@ -82,7 +85,7 @@ class Host(NamedTuple):
 
 
 def slices_by_service(piece: Mapping[str, Any]) -> tuple[str, ...]:
-    """The index BY_SERVICE."""
+    """Return an EndpointSlice's keys in the index BY_SERVICE."""
     service = (piece["metadata"].get("labels") or {}).get(SERVICE_NAME)
     return (f"{namespace_of(piece)}/{service}",) if service else ()
 
@@ -204,7 +207,7 @@ def read_hosts(
 
 
 def _literal_paths(spec: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
-    """Yield the host and the start of each path that has no meaning in a regular expression."""
+    """Yield the host of each path, and the path up to its first special character."""
     for rule in items(spec, "rules") or [{}]:
         paths = [each.get("path") or "/" for each in items(rule, "http", "paths")]
         for path in ("/",) if spec.get("defaultBackend") else paths:

@@ -234,7 +234,7 @@ _FREE: Final = ("types", "map")
 
 
 def checker(warn: Callable[[str], None]) -> Callable[[Directive, str, bool], str]:
-    """The check of a ``Reader``; ``warn`` gets a line for each kind of directive left out."""
+    """Return a ``Reader``'s ``check``; ``warn`` gets a line for each ignored directive's name."""
     warned: set[str] = set()
 
     def check(directive: Directive, context: str, has_block: bool) -> str:

@@ -33,11 +33,11 @@ class Request(NamedTuple):
     headers: tuple[tuple[str, str], ...]
     client: tuple[str, int]
     server: tuple[str, int]
-    connection: int
-    identifier: str
+    connection: int  # the connection's serial number, $connection
+    identifier: str  # $request_id
     keep_alive: bool = True
     body_bytes: int = 0
-    # Version, cipher and server's name of TLS.
+    # The TLS version, cipher and SNI; empty without TLS.
     tls: tuple[str, str, str] = ("", "", "")
 
     @property

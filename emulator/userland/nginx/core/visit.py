@@ -110,7 +110,7 @@ class Visit:
         self.on_body: Callable[[bytes], None] | None = None
         self.filter_headers: Callable[[Headers], Headers] | None = None
         self._on_error_page = False
-        self._changes = MAX_URI_CHANGES
+        self._changes = MAX_URI_CHANGES  # how many rewrites and internal redirects remain
         self._set: dict[str, str] = {}
         # Variables of ``map`` that are being evaluated.
         self._mapping: set[str] = set()
@@ -145,7 +145,7 @@ class Visit:
             self._mapping.remove(name)
 
     def has(self, name: str) -> bool:
-        """True for a variable that may be empty; others then have no value."""
+        """Return whether a variable counts as set even if empty; the log shows others as "-"."""
         return name == "is_args" or name in self._set or name in self.site.config.maps
 
     def fill(self, text: str) -> str:
@@ -153,7 +153,7 @@ class Visit:
         return template(text).fill(self.value)
 
     def set_variable(self, name: str, value: str) -> None:
-        """``set``."""
+        """Assign a variable, as the directive ``set`` does."""
         if name == "args":
             self.args = value
         else:
@@ -270,7 +270,7 @@ class Visit:
         return self._changes >= 0
 
     def _allowed(self) -> Outcome:
-        """The access phase, and what comes after it."""
+        """Run the phases after rewriting: access, ``try_files`` and content."""
         if (rejected := rejection(self)) is not None:
             return rejected
         if "try_files" in self.scope.own:
@@ -323,7 +323,7 @@ class Visit:
         return self._from_server()
 
     def handler(self, name: str) -> tuple[Directive | None, Scope]:
-        """A directive of the location that counts in its ``if`` blocks, too."""
+        """Find a directive and its scope, searching from an ``if`` block up to its location."""
         scope = self.scope
         while name not in scope.own and not isinstance(scope, Location) and scope.parent:
             scope = scope.parent

@@ -104,7 +104,7 @@ class _Reader:
         return found
 
     def _head(self) -> tuple[int, bool]:
-        """A length, or the encoding of a text."""
+        """Read a length and False, or the number of a string's special encoding and True."""
         first = self.number("B")
         if first >> 6 == 0:
             return first, False

@@ -1,7 +1,7 @@
 """The server: it takes the clients' bytes, executes their commands and keeps replicas informed.
 
-The shell passes in what arrives and the Unix time, sends what is in each client's ``out``, and
-calls ``handle_timer`` at ``get_timer()``.
+It does no I/O.  ``daemon.py`` passes in what arrives and the Unix time, sends what is in each
+client's ``out``, and calls ``handle_timer`` at ``get_timer()``.
 """
 
 from __future__ import annotations
@@ -76,28 +76,28 @@ class Server:
         self.store = Store(config.number("databases"))
         self.clients: dict[int, Client] = {}
         self.stream = Stream(rng, config.number("repl-backlog-size"))
-        self.link: MasterLink | None = None
-        # Set by SHUTDOWN: the shell saves if this is True, and exits.
+        self.link: MasterLink | None = None  # None unless this server is a replica
+        # None until SHUTDOWN; then whether the daemon saves before it exits.
         self.stopping: bool | None = None
         self.save_file: Callable[[bytes], None] | None = None
         self.saved_ms: int = self.started_ms
         self._retry_save_ms = 0
         self.append_only = AppendOnlyFile()
-        self.changes = 0
+        self.changes = 0  # since the last snapshot
         self.commands = self.connections = self.hits = self.misses = 0
         # Clients with something to send, or to close.
         self.writable: dict[Client, None] = {}
         self._write_log = write_log
         self._next_id = 1
-        self._streamed_db = -1
-        self._ping_ms = 0
+        self._streamed_db = -1  # the database of the last SELECT sent to replicas; -1 for none
+        self._ping_ms = 0  # when to ping the replicas next
         self._master_client = Client(0, "", "", self.now_ms, master=True)
         self.apply_limits()
         master = config.get("replicaof").split()
         if len(master) == 2:
             self.replicate_from(master[0], int(master[1]))
 
-    # -- for the shell -------------------------------------------------------------------------
+    # -- for the daemon ------------------------------------------------------------------------
 
     def log(self, text: str, level: str = NOTICE) -> None:
         """Write a line to the log."""
@@ -105,7 +105,7 @@ class Server:
         self._write_log(log_line(self.version, role, level, text, self.now_ms / 1000))
 
     def connect(self, address: str, local: str, now_s: float) -> Client:
-        """A new connection."""
+        """Return the client of a new connection, which is ``closing`` if it is rejected."""
         self.now_ms = int(now_s * 1000)
         client = Client(self._next_id, address, local, self.now_ms)
         client.shortest = self.shortest_doubles
@@ -123,13 +123,13 @@ class Server:
         return client
 
     def _is_protected(self) -> bool:
-        """Before version 7, a ``bind`` directive also ends protected mode."""
+        """Return whether protected mode applies; before version 7, ``bind`` also ends it."""
         config = self.config
         is_bound = self.version < (7,) and "bind" in config.values
         return config.flag("protected-mode") and not config.get("requirepass") and not is_bound
 
     def disconnect(self, client: Client) -> None:
-        """A connection has closed."""
+        """Forget a client whose connection has closed."""
         self.clients.pop(client.id, None)
         self.writable.pop(client, None)
         client.closing = True
@@ -420,7 +420,7 @@ class Server:
         self.store.is_replica = True
 
     def follow(self) -> None:
-        """The master's commands begin now; replicas of this server need a full resync."""
+        """Prepare for the master's commands, and disconnect this server's own replicas."""
         self._master_client.reset()
         for client in self.replicas():
             self.close(client)

@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 Array = dict[str, "Value"]
 # The limit of functions that call each other.
 MAX_CALLS: Final = 500
-# After so many nested calls a new task runs the next, for it has a separate Python stack.
+# Every so many nested calls run in a new task, whose Python stack avoids the recursion limit.
 _STACK: Final = 8
 # The limit of an array, for programs that fill one for ever.
 MAX_ELEMENTS: Final = 500_000
@@ -79,11 +79,11 @@ class Machine:
         }  # fmt: skip
         self._locals: dict[str, Value | Array | _Untyped] = {}
         self._calls = 0
-        self._operand = 1
+        self._operand = 1  # the index in ARGV to open next
         self._has_file = False
         self._input: Records | None = None
         self._status = 0
-        self._in_range: dict[int, bool] = {}
+        self._in_range: dict[int, bool] = {}  # by the index of a rule with a range pattern
 
     async def run(self) -> int:
         """Run the whole program; returns its exit status."""

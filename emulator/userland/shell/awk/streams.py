@@ -87,7 +87,7 @@ class Streams:
         self._waiting = 0
 
     async def read_stdin(self) -> bytes:
-        """The next bytes of standard input; the output so far does not wait for them."""
+        """Flush the output, then read the next bytes of standard input."""
         await self.output.drain()
         return await self._ctx.read()
 

@@ -275,7 +275,7 @@ async def _trap(shell: Interpreter, words: list[str]) -> int:
 
 
 async def _kill(shell: Interpreter, words: list[str]) -> int:
-    """Signals for jobs and for this shell; others are sent by the command."""
+    """Replace each job such as ``%1`` by its PID, and run the external ``kill``."""
     rest: list[str] = []
     for word in words[1:]:
         if not word.startswith("%"):

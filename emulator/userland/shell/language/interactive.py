@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.options import Arguments
 
 MAX_ALIASES: Final = 1000
-# Of a name and its value.
+# The limit of NAME=VALUE.
 MAX_ALIAS_CHARS: Final = 4096
 _ALIAS_NAME: Final = re.compile(r"""[^\s/$`=|&;()<>'"\\]+""")
 _ALIAS: Final = Syntax("p", in_order=True)

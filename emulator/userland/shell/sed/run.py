@@ -70,14 +70,14 @@ class Editor:
         self._out = BatchedOutput(ctx.stdout)
         self._pattern = ""
         self._hold = ""
-        self._end = "\n"
-        self._after: list[str] = []
-        # The lines at which the ranges that are open began, by the command's index, and their ends.
+        self._end = "\n"  # "" if the current line has no newline
+        self._after: list[str] = []  # the output of ``a`` and ``r``, for the end of the cycle
+        # The line at which each open range began, by the index after its command.
         self._open: dict[int, int] = {}
-        self._last: Pattern | None = None
+        self._last: Pattern | None = None  # what an empty regular expression stands for
         self._has_replaced = False
-        self._status = -1
-        self._written: dict[str, None] = {}
+        self._status = -1  # the exit status, once the script has quit
+        self._written: dict[str, None] = {}  # the files that ``w`` has truncated
         self._has_last = any(
             address.is_last for command in commands for address in command.addresses
         )
@@ -203,7 +203,7 @@ class Editor:
         self._finish_cycle()
 
     def _edit(self, command: Command) -> None:
-        """A command that does not change the order of commands."""
+        """Run a command that does not change the control flow."""
         match command.name:
             case "s" if command.substitution is not None:
                 self._substitute(command.substitution)
@@ -244,7 +244,7 @@ class Editor:
                 self._print(text.replace("\\x1b", "\\033") + "$")
 
     def _save(self, name: str) -> None:
-        """Write the pattern space to a file, which the first time becomes empty."""
+        """Append the pattern space to a file; the first write truncates the file."""
         if name == "/dev/stdout":
             self._print(self._pattern)
             return

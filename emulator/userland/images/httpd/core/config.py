@@ -54,7 +54,7 @@ _HEADER_ACTIONS: Final = frozenset(
 
 
 class Setting(NamedTuple):
-    """A directive that holds somewhere; the name is in lower case."""
+    """A directive of a server or a section; the name is in lower case."""
 
     name: str
     args: tuple[str, ...]
@@ -74,7 +74,7 @@ class Section(NamedTuple):
     within: Section | None = None
 
     def matches(self, text: str, compiler: Compiler) -> bool:
-        """Whether it holds for a path, a file's name or a URL's path."""
+        """Return whether the section applies to a path, a file's name or a URL's path."""
         if self.is_regex:
             return compiler(self.pattern, re.NOFLAG).search(text) is not None
         if any(each in self.pattern for each in "*?["):
@@ -243,7 +243,7 @@ class _Loader:
             plain = wanted.removeprefix("mod_").removesuffix(".c").removesuffix("_module")
             found = plain in self._modules
         else:
-            found = True  # <IfVersion> asks for 2.4 in files of today
+            found = True  # <IfVersion> is assumed to ask for 2.4
         return found != negated
 
     # -- when all files are read -----------------------------------------------------------------
@@ -335,7 +335,7 @@ class _Loader:
         self._config.listens.append((host, int(port)))
 
     def _setting(self, each: Directive) -> Setting:
-        """A directive whose arguments are right."""
+        """Validate a directive's arguments and return its setting; raises ConfigError."""
         name, args = each.name.lower(), each.args
         match name:
             case "servername" if len(args) != 1:

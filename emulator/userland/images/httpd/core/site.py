@@ -53,7 +53,7 @@ class FilePart(NamedTuple):
 
 
 class Forward(NamedTuple):
-    """A request for another server, and how its redirections are changed back."""
+    """A request to proxy; ``reverse`` has the URL and the path of each ``ProxyPassReverse``."""
 
     host: str
     port: int
@@ -66,7 +66,8 @@ class Forward(NamedTuple):
 class SiteResponse:
     """A response without date, server and connection.
 
-    ``errors`` are lines for the log; ``uri`` is the path of an index that was found, for it, too.
+    ``errors`` are pairs of "module:level" and a message, for the error log.  ``settings`` are those
+    that apply to the request.  ``uri`` is the path of a directory's index, for the access log.
     """
 
     status: int
@@ -470,7 +471,7 @@ def _type(path: str, settings: tuple[Setting, ...]) -> str:
 
 
 def _change(found: SiteResponse, args: tuple[str, ...]) -> None:
-    """``Header``; only ``always`` changes errors, too."""
+    """Apply a ``Header`` directive; errors and redirects get only those with ``always``."""
     always = args[0] == "always"
     action, name, *rest = args[1:] if args[0] in ("always", "onsuccess") else args
     if found.status >= 300 and found.status != 304 and not always:
@@ -492,7 +493,7 @@ def _change(found: SiteResponse, args: tuple[str, ...]) -> None:
             others = found.headers
         case "echo" | "edit" | "edit*" | "note":
             return
-    # Where the server puts them: before range and type, those for every status before all.
+    # As in Apache, the header precedes Content-Range and Content-Type, or with ``always`` all.
     last_ones = ("Content-Range", "Content-Type")
     at = next((i for i, each in enumerate(others) if each[0] in last_ones), len(others))
     at = 0 if always else at

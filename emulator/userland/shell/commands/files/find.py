@@ -55,7 +55,7 @@ class _Finder:
         self._pruned = False
         # The files for ``-exec … {} +``, by the words of the command.
         self._collected: dict[tuple[str, ...], list[str]] = {}
-        self.least, self.most = 0, 10**6
+        self.least, self.most = 0, 10**6  # -mindepth and -maxdepth
         self.status = 0
         self._test = self._alternatives(0) if self._words else _Test("-true")
         if self._words:

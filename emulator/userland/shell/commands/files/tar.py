@@ -60,7 +60,7 @@ async def tar(ctx: ShellContext, argv: list[str]) -> int:
         return 2
     try:
         pieces = _input(ctx, archive)
-        # As GNU's, it finds out by itself what a file is, but not standard input.
+        # Like GNU tar, detect gzip in a file, but not in standard input.
         if "z" in flags:
             pieces = repacked(pieces, unpacks=True)
         elif archive != "-":

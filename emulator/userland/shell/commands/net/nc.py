@@ -49,8 +49,8 @@ class _Options:
     flags: set[str]
     source: str
     source_port: int
-    wait_s: float | None
-    quit_s: float | None
+    wait_s: float | None  # -w, the timeout of connecting and of silence; None for no limit
+    quit_s: float | None  # -q, the wait after the end of the input; None for no limit
     program: list[str]
 
 

@@ -87,7 +87,7 @@ def is_same(before: Object, after: Object) -> bool:
 
 
 def patch(before: Object, wanted: Object, *, merges_lists: bool) -> Object:
-    """The patch that leaves out what ``before`` had and ``wanted`` has not.
+    """Return the patch that sets ``wanted``, and deletes the fields that only ``before`` has.
 
     ``merges_lists`` is False for custom resources, whose lists are replaced.
     """

@@ -35,7 +35,7 @@ def paths(env: Mapping[str, str], cwd: str, given: str) -> tuple[list[str], bool
 
 
 def read(texts: Mapping[str, str], read_file: Read | None) -> dict[str, Any]:
-    """One document of several kubeconfigs, whose first entries of a name count.
+    """Merge kubeconfigs into one document; of entries with the same name, the first applies.
 
     ``texts`` are the files by path.  With ``read_file``, the files that they name are embedded.
     Raises UsageError.
@@ -122,5 +122,5 @@ def of_pod(env: Mapping[str, str], read_file: Read) -> KubeConfig | None:
 
 
 def without_any() -> KubeConfig:
-    """What kubectl asks where it has no configuration."""
+    """Return the default server, which kubectl uses without any configuration."""
     return KubeConfig("http://localhost:8080")
