@@ -230,7 +230,7 @@ class ProxyServer(web.Server):
 
 
 class ProxyAppRunner(web.AppRunner):
-    """The same for an application."""
+    """Runs an application with a server that accepts the same requests as ``ProxyServer``."""
 
     @property
     def server(self) -> web.Server | None:
@@ -456,7 +456,7 @@ class StreamResponse(web.StreamResponse):
 
 
 class Response(StreamResponse, web.Response):
-    """The same for a response whose body is known."""
+    """A ``StreamResponse`` whose body is known in advance."""
 
 
 class ExactResponse(web.StreamResponse):

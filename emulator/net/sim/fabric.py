@@ -88,7 +88,7 @@ class Fabric:
         self._faults: tuple[LinkFault, ...] = ()
         # The paused hosts, each with the calls that deliver or send its waiting datagrams.
         self._paused: dict[SimHost, list[Callable[[], None]]] = {}
-        # Those with data for or from a paused host, including the closed ones.
+        # The streams with data for or from a paused host, including closed streams.
         self._waiting_streams: dict[SimStreamTransport, None] = {}
         self._servers: dict[tuple[str, int], SimServer] = {}
         self._datagram: dict[tuple[str, int], SimDatagramTransport] = {}
@@ -272,7 +272,7 @@ class Fabric:
             return name
         message = f"Name or service not known: {name}"
         if current_host.get() is None:
-            # Not a note: HTTP clients keep only the text of this error.
+            # Not with ``add_note``: HTTP clients keep only the message of this error.
             message += " (this code runs in no pod; use cluster.call() or cluster.session())"
         raise OSError(-2, message)
 

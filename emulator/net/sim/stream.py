@@ -56,14 +56,15 @@ class SimStreamTransport(asyncio.Transport):
         self._outgoing: deque[tuple[float, bytes]] = deque()
         self._outgoing_bytes = 0
         self._timer: asyncio.TimerHandle | None = None
+        # Since when the peer is unreachable for the queued bytes; None if it is reachable.
         self._held_since: float | None = None
         self._high, self._low = HIGH_WATER_BYTES, HIGH_WATER_BYTES // 4
         self._writer_paused = False
         self._reading_paused = False
         self._fin_sent = False
         self._closed = False
-        self._vanished = False
-        self._is_reset_lost = False
+        self._vanished = False  # its host was powered off, so the peer got neither FIN nor RST
+        self._is_reset_lost = False  # it sent a RST while the peer was unreachable
         self._probing: keepalive.Probing | None = None
         self._probe_timer: asyncio.TimerHandle | None = None
 

@@ -1,7 +1,7 @@
 """Well-known kernel bugs that a node has while they are injected as faults.
 
-Both races need two CPUs that handle packets at the same moment.  This stack handles one packet at
-a time, so it recognizes the packets that could lose a race, and draws which of them do.
+The DNS and SNAT races need two CPUs that handle packets at the same moment.  This stack handles one
+packet at a time, so it recognizes the packets that could lose a race, and draws which of them do.
 """
 
 from __future__ import annotations
@@ -58,7 +58,7 @@ class Incidents:
         return True
 
     def loses_dns_race(self, connection: Connection, packet: Packet, now: float) -> bool:
-        """Decide on a packet of a known connection: the second query of a socket can lose."""
+        """Return whether a packet loses the DNS race; only a socket's second query can."""
         return (
             connection.proto == UDP
             and connection.original.dport == _DNS_PORT
@@ -70,11 +70,11 @@ class Incidents:
         )
 
     def loses_snat_race(self, connection: Connection) -> bool:
-        """Decide on a connection that is about to be confirmed."""
+        """Return whether a connection that is about to be confirmed loses the SNAT race."""
         return connection is self.predictable_port and self._occurs(SNAT_RACE, connection)
 
     def add_stray_segment(self, connection: Connection, packet: Packet, reply: bool) -> None:
-        """Decide on a known connection's packet: a Service's data can bring a stray segment.
+        """Draw whether data from a Service's endpoint is followed by a stray segment; queue it.
 
         The rest is the stack's ordinary behavior.  Outside the window, the segment is INVALID and
         keeps the endpoint's address, and the client answers that unknown connection with a RST.
@@ -98,7 +98,7 @@ class Incidents:
             )
 
     def breaks_checksum(self, device: Device, skb: Skb) -> bool:
-        """Decide on a frame that enters a VXLAN device: those from the node to a Service can.
+        """Return whether VXLAN gives a frame from the node to a Service a bad outer checksum.
 
         On the affected systems, a connection's first packet keeps kube-proxy's mark, so its outer
         UDP flow is masqueraded, which breaks the checksum.  Later packets have no mark, but share

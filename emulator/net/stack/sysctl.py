@@ -185,7 +185,7 @@ class Sysctl(dict[str, int]):
         self._ns = ns
         # False while no device answers or learns ARP for other hosts; each message checks it.
         self.has_arp_settings = False
-        # Likewise, False while all of these have their defaults.
+        # Likewise False until a net.ipv4.conf setting, a hop_limit or a ``default`` is written.
         self.has_ipv4_conf = False
         self.has_hop_limits = False
         self._has_defaults = False

@@ -73,7 +73,7 @@ def emit_query(protocol: int, first: Endpoint, second: Endpoint) -> bytes:
 
 
 def parse_reply(data: bytes) -> SocketRecord | None:
-    """None: there is no such socket.  Raises WireError if Linux cannot look it up."""
+    """Return the socket, or None if it does not exist; raises WireError for other failures."""
     if len(data) < _REPLY_AT + _ERROR.size:
         raise WireError("truncated sock_diag response")
     kind = _HEADER.unpack_from(data)[1]

@@ -179,7 +179,7 @@ class Device:
         return drop
 
     def pass_unheard(self, skb: Skb) -> bool:
-        """Send an ARP message if the peer would ignore it; False if it was not sent."""
+        """Only count an ARP frame that the peer would ignore; False if it must be transmitted."""
         return False
 
     def _xmit(self, skb: Skb) -> Drop | None:

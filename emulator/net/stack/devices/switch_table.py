@@ -44,11 +44,11 @@ class SwitchTable:
         self.is_planned: Callable[[int], bool] = _no_address
         # The IPv4 address of the machine for which an IPv6 address is planned, or 0.
         self.planned_owner: Callable[[int], int] = _no_machine
-        # The same for the addresses that peers have reported.
+        # The machine's IPv4 address for each IPv6 address that a peer has reported.
         self._ipv6_owners: dict[int, int] = {}
         # False if a peer may be a real VXLAN endpoint, which sends no frames.
         self.all_send_frames = False
-        self._heard: set[int] = set()
+        self._heard: set[int] = set()  # the peers that have sent a frame nevertheless
         # Machine addresses at which a server is reachable even while the machine is not.
         self.servers: set[int] = set()
         # Permanent MAC addresses by peer, and the reverse.

@@ -27,7 +27,7 @@ _HEADER: Final = slice(0, HEADER_LEN)
 
 
 class Tap(Device):
-    """See the module's text."""
+    """An Ethernet device whose other end is a program."""
 
     kind: ClassVar[str] = "tap"
     reports_carrier: ClassVar[bool] = True

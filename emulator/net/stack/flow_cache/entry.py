@@ -90,6 +90,8 @@ class FlowEntry:
         self._peer = end.peer
         self._src_port = end.src_port
         self._dev = end.dev
+        # The last item of each tuple below is the bytes that it counts beyond the input's length,
+        # such as those of Ethernet and tunnel headers.
         base = flow.input_length
         self._counters: tuple[tuple[Counter, int], ...] = tuple(
             (counter, length - base)

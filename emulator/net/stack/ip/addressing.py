@@ -76,7 +76,7 @@ class Addressing(ABC):
 
     @contextmanager
     def hidden(self, addr: AddrInfo) -> Iterator[None]:
-        """Let the lookups of a block miss an address, and what ``delete`` would take with it."""
+        """Hide an address during a ``with`` block, and all that ``delete`` would remove with it."""
         present, prefix = self.of(addr.dev), Prefix.of(addr.ip, addr.length)
         is_ipv4 = prefix.version == 4
         siblings = [each for each in present if Prefix.of(each.ip, each.length) == prefix]

@@ -126,7 +126,7 @@ class Netfilter(PacketFilter):
         self._sysctl = sysctl
         self._root_sysctl = root_sysctl
         self._find_owner = find_owner
-        # The tables as they are; ``tables`` has what waits, too.
+        # The tables without the change that ``postpone`` has deferred; ``tables`` applies it first.
         self.made_tables: dict[str, Table] = {}
         self._waiting: Callable[[], None] | None = None
         self.conntrack: ConntrackTable = (
@@ -344,10 +344,10 @@ class Netfilter(PacketFilter):
         return self.made_tables
 
     def postpone(self, change: Callable[[], None] | None) -> None:
-        """Make a change of rules when it first makes a difference.
+        """Defer a change of rules until a TCP connection begins or ``tables`` is read.
 
-        That is when a TCP connection begins or when the tables are read: it must concern
-        no other packets.  It replaces the one that waits; None leaves none.
+        The change must therefore affect only new TCP connections.  It replaces the change that is
+        already deferred; None cancels that change.
         """
         self._waiting = change
 

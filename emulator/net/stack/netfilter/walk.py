@@ -57,7 +57,7 @@ _DESCENDS: Final = (JUMP, GOTO)
 
 
 class CompiledRule:
-    """A rule ready to run.  ``kind`` selects one of the last three fields.
+    """A rule ready to run.  ``kind`` selects whether ``verdict``, ``chain`` or ``action`` applies.
 
     ``order`` grows along the chain.  ``reads`` is the largest ``Match.reads`` of the rule; its
     first ``general_tests`` tests read only addresses.

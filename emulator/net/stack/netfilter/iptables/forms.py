@@ -76,13 +76,15 @@ class _Varying:
 
 
 class RuleForm(NamedTuple):
-    """The rule of one line, and where it has the values that others have instead."""
+    """A parsed rule as a template; a *slot* is an index into the values of another rule's text."""
 
     spec: RuleSpec
     scope: RuleScope
-    # Field, value and whether it is inverted, of -s and -d.
+    # For -s and -d: the index of the field in ``spec``, the slot, and whether it is inverted.
     networks: list[tuple[int, int, bool]]
+    # The slot of the chain after -j; None if the jump does not vary.
     jump: int | None
+    # The matches that vary, each with its index in ``spec.matches``.
     matches: list[tuple[int, _Varying]]
     target: _Varying | None
 
@@ -146,7 +148,10 @@ FORMS: Final = {4: RuleForms(), 6: RuleForms()}
 
 
 def _form(spec: RuleSpec, parser: CommandParser, values: list[str]) -> RuleForm | None:
-    """The form of a rule; None if one of the words is not a value, but an option's name."""
+    """Return the form of a rule; None if one of the words is not a value, but an option's name.
+
+    The parser stores the words themselves, so ``id`` shows which option has taken which value.
+    """
     if min(map(len, values), default=2) < 2:
         # Words of one letter are the same object wherever they are.
         return None

@@ -63,7 +63,7 @@ class AddressSet:
     def __init__(self, *, timeout_s: int = 0, comment: str = "") -> None:
         self.timeout_s = timeout_s
         self.comment = comment
-        # When each address goes.
+        # The time at which each address expires.
         self.elements: dict[int, float] = {}
 
     def has(self, ip: int, now: float) -> bool:
@@ -113,7 +113,7 @@ class Table:
         self.sets: dict[str, AddressSet] = {}
         self.maps: dict[str, VerdictMap] = {}
         self.chains: dict[str, Chain] = {}
-        # Counts what others than the program that made it have changed.
+        # How often it was flushed, so that the program that created it can notice.
         self.foreign_changes = 0
 
 
@@ -123,7 +123,7 @@ class TableChange:
 
     chains: dict[str, Chain | None] = field(default_factory=dict)
     sets: dict[str, AddressSet | None] = field(default_factory=dict)
-    # Of sets, by name and address.
+    # By set name and address: True adds the address, False deletes it.
     addresses: dict[tuple[str, int], bool] = field(default_factory=dict)
     # Of maps, by name and key.
     elements: dict[tuple[str, Key], Element | None] = field(default_factory=dict)
