@@ -67,7 +67,10 @@ def write_line(sink: ByteSink, line: str) -> None:
 
 
 class _UpstreamError(Exception):
-    """An upstream server did not answer; ``kind`` is its name in ``proxy_next_upstream``."""
+    """An upstream server did not respond; ``kind`` is the failure in ``proxy_next_upstream``.
+
+    ``sent`` is True if the server may have received the request.
+    """
 
     def __init__(self, status: int, kind: str, text: str, *, sent: bool) -> None:
         super().__init__(text)

@@ -68,7 +68,7 @@ async def _load(
 
 
 def _report_error(ctx: ContainerContext, error: ConfigError) -> None:
-    """nginx reports it twice: as a line of its log, and for the terminal."""
+    """Print an error twice, as nginx does: as a line of its log, and for the terminal."""
     stamp = error_time(ctx.clock.time())
     write_line(ctx.stderr, f"{stamp} [emerg] 1#1: {error}\nnginx: [emerg] {error}")
 

@@ -18,7 +18,7 @@ _Key = tuple[object, ...]
 
 
 class Lasting(NamedTuple):
-    """An answer that holds as long as the cluster's names are of this revision."""
+    """An encoded response that stays valid while the cluster's names have this ``revision``."""
 
     revision: int
     answer: bytes
@@ -31,7 +31,7 @@ class Codec:
 
     def __init__(self) -> None:
         self._requests: dict[tuple[bytes, str], Request | bytes] = {}
-        # With the records of each reply: what is alive keeps its identity.
+        # A key has the ``id`` of each record's data; storing the records prevents its reuse.
         self._replies: dict[_Key, tuple[list[Record], bytes]] = {}
         self._lasting: dict[tuple[tuple[str, int], bytes], Lasting] = {}
 

@@ -1,4 +1,4 @@
-"""The small changes of a Corefile among which a repair is sought."""
+"""Generates the small edits of a Corefile that ``repairs.py`` tries as repairs."""
 
 from __future__ import annotations
 

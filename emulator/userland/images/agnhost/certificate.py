@@ -27,7 +27,7 @@ def server_context(ctx: ContainerContext, cert_file: str, key_file: str) -> ssl.
     """The TLS context for a certificate and key in the container; raises CertificateError."""
     names = [posixpath.join("/", each) for each in (cert_file, key_file)]
     if names[0] == CERT_FILE and not ctx.files.exists(CERT_FILE):
-        # The image's own: few containers need it, and a key must not be shared.
+        # Generated on first use: few containers need it, and a key must not be shared.
         certificate, key = self_signed("O=Acme Co", NAMES, ctx.clock.time())
         try:
             ctx.files.write(CERT_FILE, certificate)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.workloads.context import ContainerContext
 
 NEW_CONTENT: Final = b"mount-tester new file\n"
-# Of a container's own file system, which statfs numbers.
+# The type that statfs reports for a container's root file system: OVERLAYFS_SUPER_MAGIC.
 OVERLAY: Final = 0x794C7630
 PERIOD_S: Final = 2.0
 _NEW: Final = ("0644", "0666", "0660", "0777")

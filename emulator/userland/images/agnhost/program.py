@@ -31,7 +31,8 @@ UPLOADS: Final = "/uploads"
 class Subcommand(NamedTuple):
     """Where a subcommand is: a module here, its coroutine and its flags.
 
-    Each one exits on SIGTERM, with the exit code ``at_sigterm`` unless something fails.
+    ``run`` and ``flags`` are names in ``module``; "" means no flags.  ``text`` is the help's line.
+    A subcommand exits on SIGTERM, with the exit code ``at_sigterm`` unless something fails.
     ``operands`` is how many words it takes; None is any number, and then there are no flags.
     """
 

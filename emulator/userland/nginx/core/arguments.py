@@ -163,7 +163,7 @@ def check_arguments(directive: Directive) -> None:
 
 
 def _keepalive_timeout(directive: Directive) -> None:
-    """Both the time and that of the header can be 0."""
+    """Validate the timeout, and the optional time for the Keep-Alive header."""
     if not all(value.strip() and re.fullmatch(_TIME, value) for value in directive.args):
         raise directive.error('"keepalive_timeout" directive invalid value')
 

@@ -57,7 +57,7 @@ _REPEATABLE: Final = frozenset(
         "gzip_types",
     ]
 )
-# Which arguments of a directive have variables: the first of them.
+# By directive, the index of the first argument that may contain variables.
 _TEMPLATES: Final = {
     "access_log": 0, "add_header": 1, "alias": 0, "error_page": -1, "log_format": 1,
     "proxy_pass": 0, "proxy_set_header": 1, "return": 0, "rewrite": 1, "root": 0, "set": 1,

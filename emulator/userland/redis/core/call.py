@@ -34,8 +34,8 @@ NEGATIVE_TIMEOUT: Final = "ERR timeout is negative"
 class Blocked(Exception):  # noqa: N818 - not an error: the client waits
     """The command has no answer yet: it is tried again when one of the keys changes.
 
-    ``otherwise`` makes the answer at the end of the time, if there is one.  ``offset`` is the
-    place in the stream of replication that WAIT remembers.
+    ``otherwise`` returns the reply if the wait times out, at the Unix time ``until_ms``; None is
+    never.  ``offset`` is the replication offset that WAIT waits for.
     """
 
     def __init__(
@@ -90,8 +90,8 @@ class Call:
         self.db = server.store.database(client.db)
         self.now_ms = now_ms
         self.changes = 0
-        self.touched: Args = []
-        # What replicas get instead of the command itself, if its words would do otherwise there.
+        self.touched: Args = []  # the changed keys, for WATCH
+        # What replicas get instead of the command, if replaying it there could give another result.
         self.effects: list[Args] | None = None
 
     def find(self, key: bytes) -> Value | None:

@@ -56,14 +56,14 @@ class MasterLink:
         self.stage = Stage.CONNECT
         self.last_ms = 0
         self.down_since_ms = 0
-        # The stream that the server has followed so far, and whether the master may continue it.
+        # Whether the server has a replication stream that PSYNC can ask the master to continue.
         self.cached = False
         self._ack_ms = 0
         self._buffer = bytearray()
         self._parser = RequestParser()
         # What the parser has, from the end of the last command on.
         self._raw = bytearray()
-        self._size = -1
+        self._size = -1  # of the RDB file in bytes; -1 until its header has arrived
 
     @property
     def up(self) -> bool:

@@ -224,6 +224,7 @@ class RequestParser:
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._words: list[bytes] = []
+        # Of the current request: the words still to come, and the bytes of those in ``_words``.
         self._missing = 0
         self._size = 0
 

@@ -55,7 +55,7 @@ class Entry:
 
     @property
     def source(self) -> Hashable:
-        """The entries of one source displace each other first."""
+        """The namespace, kind and program; a full journal evicts from its largest source."""
         return self.ns.name, self.kind, self.command[0]
 
     def effects(self) -> Iterator[KernelEffect]:

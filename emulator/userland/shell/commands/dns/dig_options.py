@@ -71,8 +71,9 @@ class Options:
     show: set[str] = field(default_factory=lambda: set(PARTS))
     style: Style = field(default_factory=Style)
     settings: QuerySettings = field(default_factory=lambda: QuerySettings(()))
-    # Lines about words that count for nothing.
+    # dig's own warnings about an invalid type or class.
     warnings: list[str] = field(default_factory=list)
+    # The switches that have no effect in the emulator.
     ignored: list[str] = field(default_factory=list)
 
     def about(self, name: str, rdtype: int = 0) -> Options:

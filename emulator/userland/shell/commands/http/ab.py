@@ -85,13 +85,13 @@ class _Times(NamedTuple):
 
 @dataclass(slots=True)
 class _Run:
-    """What was asked for, and what became of it."""
+    """The options of one benchmark and, from ``started`` on, its results."""
 
     url: Url
     address: str
     requests: int
     concurrency: int
-    until: float
+    until: float  # the monotonic time at which -t ends the run
     timeout_s: float
     method: str
     headers: list[tuple[str, str]]
@@ -100,10 +100,10 @@ class _Run:
     started: int = 0
     times: list[_Times] = field(default_factory=list)
     server: str = ""
-    length: int | None = None
-    received: int = 0
-    html: int = 0
-    kept: int = 0
+    length: int | None = None  # of the first body; without -l, any other length is a failure
+    received: int = 0  # bytes of heads and bodies
+    html: int = 0  # bytes of bodies
+    kept: int = 0  # responses that kept the connection open
     failed: Counter[str] = field(default_factory=Counter)
     error: OSError | None = None
 

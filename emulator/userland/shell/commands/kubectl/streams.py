@@ -31,7 +31,7 @@ class NoStreamError(UsageError):
 
 
 async def attach(kube: Session, path: str, command: list[str], container: str) -> int:
-    """Run a command in a container, or attach to its first one; returns the exit status.
+    """Run a command in a container, or attach to its main process; return the exit status.
 
     The options ``stdin`` and ``tty`` select which streams are passed on.  Raises ApiError and
     NoStreamError.
@@ -61,7 +61,7 @@ class PipedCommand:
         self._kube = kube
         self._path = path
         self._container = container
-        # That of the last command whose output has ended.
+        # The exit code of the last command whose output has ended.
         self.exit_code = 0
 
     async def run(
