@@ -11,15 +11,15 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Coroutine, Generator
 
 
-# Shorter steps are not looked at any closer, and others are measured with this error at most.
+# A shorter step is measured in wall time.  For a longer one, this is the largest error.
 FINE_S: Final = 0.01
 
 
 class StepClock:
-    """The CPU time of one step of a thread, which does not grow on a busy host.
+    """Measures the steps of coroutines in CPU time, which does not grow on a busy host.
 
-    Asking for it is a system call, and a request has many steps: most of them are over before the
-    time of day, which costs a tenth, shows that it is worthwhile.
+    Reading the CPU time is a system call, and a request has many steps.  So it is sampled at most
+    once per ``FINE_S``, and read again only after a step that is long by the cheaper wall clock.
     """
 
     def __init__(
@@ -33,7 +33,7 @@ class StepClock:
         self._used_s = used()
 
     def begin(self) -> float:
-        """A step begins; returns what ``took`` wants to know."""
+        """Begin a step, and return its start time for ``took``."""
         now = self._now()
         if now - self._sampled_at > FINE_S:
             self._sampled_at = now

@@ -96,13 +96,14 @@ class _Unique(_GoScalars):
     _seen: set[int]
 
     def construct_document(self, node: yaml.Node) -> Any:
-        """See above."""
-        # A mapping that others merge comes again, with what it merges itself.
+        """Construct a document, and check each of its mappings once."""
+        # PyYAML flattens a mapping in place, and again for each ``<<`` that merges it.  By then it
+        # may contain a merged key and the key that overrides it, which is no error.
         self._seen = set()
         return super().construct_document(node)
 
     def flatten_mapping(self, node: yaml.MappingNode) -> None:
-        """See above."""
+        """Raise RepeatedKeyError for a duplicate key, then resolve the merge keys."""
         if id(node) not in self._seen:
             self._seen.add(id(node))
             found = set()
@@ -124,8 +125,8 @@ class FastLoader(_GoScalars, FAST_PARSER):  # type: ignore[misc, valid-type]
 
 
 class UniqueLoader(_Unique, yaml.SafeLoader):
-    """``Loader`` for what people write."""
+    """A ``Loader`` that rejects duplicate keys."""
 
 
 class FastUniqueLoader(_Unique, FAST_PARSER):  # type: ignore[misc, valid-type]
-    """``FastLoader`` for what people write."""
+    """A ``FastLoader`` that rejects duplicate keys."""

@@ -55,7 +55,7 @@ def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
 
 
 def repeated_key(text: str) -> str:
-    """Where a mapping has a key twice, of whose values one would be ignored; "" if none has."""
+    """Return a message with the position of the first duplicate key, or "" if there is none."""
     try:
         _load(text, FastUniqueLoader)
     except RepeatedKeyError as error:
@@ -98,7 +98,7 @@ def _describe(error: yaml.YAMLError, text: str) -> str:
 
 
 def likely_cause(text: str, last: int) -> str:
-    """Return a hint if the error has one of the common causes that are easy to miss."""
+    """Return a hint if an error in line ``last`` (from 0) has a cause that is easy to miss."""
     lines = text.split("\n", last + 1)[: last + 1]
     line = lines[-1]
     if line.lstrip().startswith("```"):

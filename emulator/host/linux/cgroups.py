@@ -14,17 +14,17 @@ import zlib
 from pathlib import Path
 from typing import Final
 
-# The group of all that was in the delegated one.
+# The leaf cgroup to which the processes of the delegated cgroup move.
 REST: Final = "podwire-rest"
-# Processes may fork while they are moved.
+# Retries of that move, because processes may fork meanwhile.
 MOVES: Final = 20
-# What Kubernetes gives a quota for.
+# Kubernetes' period for CPU quotas.
 PERIOD_US: Final = 100_000
 MIN_QUOTA_US: Final = 1_000
 
 
 def delegated_group(proc: Path = Path("/proc/self")) -> Path | None:
-    """The folder of the group in which this user can make others, if it was delegated one."""
+    """Return the directory of the cgroup that is delegated to this user, or None."""
     try:
         lines = (proc / "cgroup").read_text().splitlines()
         mounts = (line.split() for line in (proc / "mountinfo").read_text().splitlines())
@@ -61,7 +61,7 @@ class CpuCgroups:
         return group
 
     def _share_out(self) -> None:
-        """Let groups in the folder have limits."""
+        """Move all processes to ``REST``, and enable the CPU controller for child cgroups."""
         rest = self._folder / REST
         rest.mkdir(exist_ok=True)
         for is_last in (*[False] * MOVES, True):

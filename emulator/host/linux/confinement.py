@@ -15,17 +15,17 @@ from podwire.emulator.host.linux.user_namespace import is_known
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-# Who a program is whose number is larger than those of the users here.
+# With ``has_users``: the UID, in the runner's namespace, of a program whose IDs are unmapped.
 STAND_IN: Final = 65534
 # More than any kernel has.
 MAX_CAPABILITIES: Final = 64
 
 
 class Rights(NamedTuple):
-    """What a program of an image is and may, as a request has it.
+    """The user and privileges of an image's program, as the node sends them to the runner.
 
-    ``user`` is as in ``USER`` of an image, ``groups`` are more groups of it, ``capabilities`` those
-    that its root keeps.  With ``has_users`` the container's files belong to several users.
+    ``user`` is as in ``USER`` of an image, ``groups`` are supplementary GIDs, and ``capabilities``
+    stay in the bounding set.  With ``has_users`` the container's files belong to several users.
     With ``is_strict`` the user loses the groups that /etc/group gives it.
     """
 
@@ -37,7 +37,7 @@ class Rights(NamedTuple):
 
 
 def confine(rights: Rights) -> User:
-    """Become the user of an image for good, without a way to more rights."""
+    """Irreversibly switch to the image's user, drop capabilities and install the seccomp filter."""
     try:
         found = find_user(rights.user, _read("/etc/passwd"), _read("/etc/group"))
     except ValueError as error:
@@ -46,7 +46,7 @@ def confine(rights: Rights) -> User:
         found = found._replace(groups=())
     has_user = rights.has_users and is_known("uid", found.uid) and is_known("gid", found.gid)
     if not has_user and (found.uid, found.gid) != (0, 0):
-        # One that is known gets the name that the image or pod wants.
+        # The wanted IDs are not mapped, so a nested user namespace maps them to IDs that are.
         if rights.has_users:
             _become(User(STAND_IN, 0, "/"), ())
         calls.unshare(calls.NEWUSER)
@@ -68,7 +68,7 @@ def confine(rights: Rights) -> User:
 
 
 def _become(user: User, groups: Sequence[int]) -> None:
-    """Be this user; its standard streams go along, so that it can open ``/dev/stdout``."""
+    """Switch to a user, and give it the standard streams so that it can open ``/dev/stdout``."""
     for descriptor in range(3):
         with contextlib.suppress(PermissionError):  # /dev/null is the machine's
             os.fchown(descriptor, user.uid, user.gid)

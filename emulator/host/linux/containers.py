@@ -44,7 +44,7 @@ class Started(NamedTuple):
 
 
 class Program(NamedTuple):
-    """What to execute, as a request has it."""
+    """The program to execute, as the node sends it to the runner."""
 
     argv: Sequence[str]
     env: Mapping[str, str]
@@ -54,7 +54,7 @@ class Program(NamedTuple):
     group: str = ""
     # The fields of ``Rights`` for an image's program; None for programs of the host.
     rights: Mapping[str, Any] | None = None
-    # Those that a program of the host keeps even in root's cluster, where its user is unmapped.
+    # The capabilities that a host program keeps even in root's cluster, where its user is unmapped.
     capabilities: Sequence[int] = ()
 
 
@@ -114,7 +114,7 @@ def _execute(
                 file.write("0")
         inherited = [int(name) for name in os.listdir("/proc/self/fd")]
         enter()
-        # What came from the node is for the runner alone.
+        # The program must not inherit the runner's descriptors.
         for number in {*inherited} - {0, 1, 2, *streams, report.fileno()}:
             with contextlib.suppress(OSError):  # that of the listing
                 os.close(number)

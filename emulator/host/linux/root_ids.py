@@ -56,7 +56,7 @@ def container_root() -> int:
 
 
 def enter_nested(more: int) -> int:
-    """Enter both user namespaces, and ``more`` new ones; returns the host's ID of user 1."""
+    """Enter both user namespaces; the argument and result are as for ``user_namespace.enter``."""
     _enter_mapped(0, f"0 0 1\n1 {FIRST_ID} {ID_COUNT}\n")
     _enter_mapped(more, f"0 1 {ID_COUNT}\n")
     return FIRST_ID + 1

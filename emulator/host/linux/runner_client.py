@@ -68,7 +68,7 @@ def _spawn(descriptor: int) -> subprocess.Popen[bytes]:
 
 
 def _copy_of_interpreter() -> int | None:
-    """A descriptor of Python that is read-only; None if the user cannot anyway.
+    """Return a descriptor of a sealed copy of Python; None if the user cannot modify Python.
 
     A program of an image can execute /proc/self/exe, which is the runner's, and then open it as a
     file.  If the user owns it, as in many virtual environments, it could be changed for the host.
@@ -100,7 +100,7 @@ class RunnerClient:
         on_ended: Callable[[], None],
         on_exit: Callable[[int, int], None] = lambda pid, code: None,
     ) -> None:
-        """``on_exited`` is called when the runner has ended, and with it all it had made.
+        """``on_ended`` is called when the runner has ended, and with it all its sandboxes.
 
         ``on_exit`` gets the pid and exit code of each program that ``run`` and ``exec`` started;
         for a short one that may be before ``call`` returns.
@@ -186,9 +186,9 @@ class RunnerClient:
             raise
 
     def notify(self, operation: str, streams: Sequence[int] = (), **fields: Any) -> int:
-        """Send a request without waiting for its answer; returns its number.
+        """Send a request without waiting for its response, and return its ID.
 
-        While the runner is busy it waits here.
+        While the runner's socket is full, up to ``MAX_UNSENT`` requests are queued.
         """
         if self._socket is None:
             raise RunnerError(0, "the runner of real programs has exited")

@@ -8,15 +8,15 @@ from typing import TYPE_CHECKING, Final, NamedTuple
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
 
-# What only swap or an end can take back: files that programs map stay on the disk.  The kernel
-# reports it quickly, with shared pages in each program, or exactly.
+# The file in /proc/PID and its fields with the memory that no file backs.  RSS is quick to read,
+# but counts a shared page in each process, so it is an upper bound.  PSS divides shared pages.
 _QUICK: Final = ("status", (b"RssAnon:", b"RssShmem:"))
 _EXACT: Final = ("smaps_rollup", (b"Pss_Anon:", b"Pss_Shmem:"))
 _TICKS: Final = os.sysconf("SC_CLK_TCK")
 
 
 class Used(NamedTuple):
-    """By some programs and all that they have started."""
+    """The usage of some processes and their descendants; ``memory`` is in bytes."""
 
     cpu_s: float
     memory: int

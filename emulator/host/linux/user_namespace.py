@@ -54,9 +54,9 @@ def granted_ids() -> Granted | None:
 
 
 def enter(more: int = 0) -> int:
-    """Become root of a new user namespace, in ``more`` new ones.
+    """Become root of a new user namespace; ``more`` are ``unshare`` flags for other namespaces.
 
-    Returns the first subordinate user, who is user 1 in there; 0 if there is none.
+    Returns the host's first subordinate UID, which is UID 1 inside; 0 if there is none.
     """
     uid, gid = os.getuid(), os.getgid()
     granted = granted_ids()
@@ -64,7 +64,7 @@ def enter(more: int = 0) -> int:
         calls.unshare(calls.NEWUSER | more)
         calls.map_ids((0, 0), (uid, gid))
         return 0
-    # Who maps other ids than its own must be outside.
+    # Only a process outside the namespace can map more than its own IDs.
     entered, entered_writer = os.pipe()
     mapper = os.fork()
     if mapper == 0:
@@ -98,9 +98,9 @@ def _map_parent(entered: int, granted: Granted, own: dict[str, int]) -> NoReturn
 
 
 def call_inside[T](work: Callable[[int], T]) -> T:
-    """Do ``work`` in a forked process that has entered such a namespace; it gets what that returns.
+    """Call ``work(enter())`` in a forked process, and return its result or raise its exception.
 
-    Its result and its errors arrive here.  Raises OSError if the host allows no namespace.
+    Raises OSError if the host allows no user namespace.
     """
     readable, writable = os.pipe()
     child = os.fork()
@@ -123,7 +123,7 @@ def call_inside[T](work: Callable[[int], T]) -> T:
 
 
 def has_other_users() -> bool:
-    """Whether such a namespace has subordinate users; it is tried."""
+    """Return whether subordinate IDs can be mapped, by trying it in a forked process."""
     try:
         return granted_ids() is not None and call_inside(int) > 0
     except OSError:

@@ -101,7 +101,7 @@ class ImageStore:
         self._is_of_node = names is not None
 
     def layers_of(self, first_user: int) -> Path:
-        """Where images have their layers that have such users."""
+        """Return the directory with the layers of the images that have this ``first_user``."""
         return self.folder / (f"layers-{first_user}" if first_user else "layers")
 
     def find(self, reference: Reference) -> StoredImage | None:
@@ -203,7 +203,7 @@ class ImageStore:
         return bool(found)
 
     def layer(self, diff_id: str, first_user: int | None = None) -> Path:
-        """Where a layer is unpacked; as for images that are added if no user is given."""
+        """Return a layer's directory; ``first_user`` defaults to the store's."""
         layers = self.layers if first_user is None else self.layers_of(first_user)
         return layers / diff_id.removeprefix("sha256:")[:ID_LENGTH]
 
@@ -376,12 +376,12 @@ def _match(known: dict[Origin, str], diff_ids: Sequence[str]) -> Origin | None:
 
 
 def _discard(path: Path) -> None:
-    with contextlib.suppress(PermissionError):  # who knows the owners of its files does it later
+    with contextlib.suppress(PermissionError):  # left to a process that has the owners mapped
         remove(os.fspath(path))
 
 
 def change[T](folder: Path, work: Callable[[ImageStore], T], names: Path | None = None) -> T:
-    """Do ``work`` on a store that can have the users of images, where the host grants them."""
+    """Call ``work`` with a store that keeps the owners of files, if the host has IDs for them."""
     require_linux("storing real images")
     if root := container_root():
         return work(ImageStore(folder, root + 1, names=names, id_offset=root))

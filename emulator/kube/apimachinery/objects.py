@@ -35,7 +35,7 @@ def copy_json(value: Any) -> Any:
 
 
 def apart(value: Any, other: Any) -> Any:
-    """``value`` without the parts that it shares with ``other``, which are copied.
+    """Return ``value`` with a copy of each part that it shares with ``other``.
 
     Lists are shared as a whole or not at all, as patches leave them.
     """

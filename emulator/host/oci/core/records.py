@@ -34,7 +34,7 @@ class Origin(NamedTuple):
 class StoredImage:
     """One image by one of its names; ``size`` is that of all files.
 
-    ``first_user`` is whom the files of the image's user 1 belong to, 0 if all are this user's.
+    ``first_user`` is the host's UID for the image's UID 1, or 0 if this user owns all files.
     ``config.layers`` name the layers' directories, and ``origins`` describe them.  Images stored
     before 0.3.0 have no origins: they keep their directories, but new images do not share them.
     """

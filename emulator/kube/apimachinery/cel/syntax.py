@@ -72,7 +72,7 @@ class Node(NamedTuple):
     ``kind`` is literal, name, select (``value`` is the field), call (``value`` is the function),
     member (the same, with the target as first argument), list, map (keys and values alternate),
     struct (``value`` is its type's name, the arguments are of the kinds field and ``?field``) or
-    one of the optional forms ``?select`` and ``?index``.
+    one of the optional forms ``?select``, ``?index`` and ``?entry`` (a value in a list or map).
     """
 
     kind: str
@@ -132,7 +132,7 @@ def _unquoted(text: str) -> str | bytes:
 
 
 def _balanced(parts: list[Node], signs: list[_Token]) -> Node:
-    """Many alternatives or conditions as a tree that is not deep."""
+    """Join the operands of ``||`` or ``&&`` in a balanced tree, which limits the recursion."""
     if not signs:
         return parts[0]
     middle = len(signs) // 2

@@ -155,7 +155,7 @@ def _prepare_pod(pod: Object) -> None:
 
 
 def time_uid(random_uid: str, created: str) -> str:
-    """A version 1 UUID of a second; what is below it is taken from a random one."""
+    """Return a version 1 UUID for the time ``created``; ``random_uid`` adds the fraction."""
     bits = random_uid.replace("-", "")
     steps = int((parse_rfc3339(created) or 0) * 10_000_000) + int(bits[:8], 16) % 10_000_000
     time = f"{steps + _UUID_EPOCH:015x}"

@@ -76,7 +76,7 @@ def validate_template(spec: Object) -> list[FieldError]:
 
 
 def validate_template_labels(spec: Object) -> list[FieldError]:
-    """The labels of ``template``: a workload that does not find its pods makes ever more."""
+    """Require the selector to match the template; otherwise pods would be created endlessly."""
     labels = dig(spec, "template", "metadata", "labels")
     try:
         selector = from_label_selector(spec.get("selector"))

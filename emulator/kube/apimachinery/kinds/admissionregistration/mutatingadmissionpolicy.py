@@ -48,7 +48,7 @@ def older_versions(kind: str) -> tuple[OtherVersion, ...]:
 
 
 def validate_operations(match: Object, field: str) -> list[FieldError]:
-    """There is nothing to change in what is deleted."""
+    """Reject unknown operations, and DELETE, which has no object to mutate."""
     return [
         fe.not_supported(f"{field}.resourceRules.operations", operation, _OPERATIONS)
         for rule in items(match, "resourceRules")

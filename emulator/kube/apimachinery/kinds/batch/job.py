@@ -143,7 +143,7 @@ def _validate_generated(obj: Object) -> list[FieldError]:
 
 
 def _validate_update(new: Object, old: Object) -> list[FieldError]:
-    """What a Job has been started with stays."""
+    """Reject changes to the immutable fields of a Job's spec."""
     spec, before = new.get("spec") or {}, old.get("spec") or {}
     fields = ["template", "completionMode", "podFailurePolicy", "backoffLimitPerIndex"]
     fields.append("successPolicy")

@@ -49,7 +49,7 @@ def _set_defaults(obj: Object) -> None:
 
 
 def _validate(obj: Object) -> list[FieldError]:
-    """Secrets of a known type have what that type is read for."""
+    """Validate the data, and require the keys or annotation that the Secret's type needs."""
     data, kind = obj.get("data") or {}, str(obj.get("type"))
     out = validate_secret_data(obj)
     if kind == "kubernetes.io/service-account-token":

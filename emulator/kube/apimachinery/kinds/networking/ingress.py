@@ -44,7 +44,7 @@ def _set_defaults(obj: Object) -> None:
 
 
 def _validate_create(obj: Object) -> list[FieldError]:
-    """The class must not be given twice; what was stored so may stay."""
+    """Reject a new Ingress whose class annotation differs from its ``ingressClassName``."""
     named = (dig(obj, "metadata", "annotations") or {}).get(_CLASS_ANNOTATION)
     wanted = dig(obj, "spec", "ingressClassName")
     if named is None or wanted is None or named == wanted:

@@ -63,7 +63,7 @@ def _validate(spec: Object) -> list[FieldError]:
 
 
 def _check_kept(new: list[Object], old: list[Object]) -> list[FieldError]:
-    """Those that there are stay, as they are."""
+    """Reject the change or removal of an existing ephemeral container."""
     known = {container.get("name"): container for container in new}
     out = []
     for container in old:

@@ -94,7 +94,7 @@ def _validate_subject(subject: Object, where: str, *, is_namespaced: bool) -> li
 
 
 def _validate_update(new: Object, old: Object) -> list[FieldError]:
-    """Who has a role stays bound to that one: another needs another binding."""
+    """Reject a change of ``roleRef``."""
     role = new["roleRef"]
     if role == old.get("roleRef"):
         return []
