@@ -22,7 +22,7 @@ CURRENT_TEST = "PYTEST_CURRENT_TEST"
 
 
 class _Circumstances(NamedTuple):
-    """All that a cluster's start depends on."""
+    """All that a cluster's start depends on; a prepared cluster is used only if nothing differs."""
 
     settings: Mapping[str, Any]
     folder: str
@@ -32,7 +32,7 @@ class _Circumstances(NamedTuple):
 
     @classmethod
     def now(cls, settings: Mapping[str, Any]) -> _Circumstances:
-        """Those of a start at this moment."""
+        """Return the circumstances of a start at this moment."""
         environment = {name: value for name, value in os.environ.items() if name != CURRENT_TEST}
         file = GivenFile.of(settings.get("file"))
         paths = (file.path, settings.get("topology_file"), settings.get("network"))
@@ -47,15 +47,16 @@ class ClusterPool:
     """Gives out clusters, and takes them back."""
 
     def __init__(self) -> None:
+        # The cluster that is starting for the next test, and those that are still stopping.
         self._ahead: tuple[_Circumstances, Cluster] | None = None
         self._ending: list[Cluster] = []
 
     def prepare(self, settings: Mapping[str, Any]) -> None:
         """Begin to start the cluster that ``take`` will be asked for next, if that is possible."""
-        # A cluster with a name could meet another one of that name.
+        # A named cluster could collide with the running test's cluster of the same name.
         if "name" in settings or self._ahead is not None:
             return
-        # What is wrong with the settings is the next test's to hear.
+        # ``take`` raises the error of invalid settings again, in the test that has them.
         with contextlib.suppress(PodwireError, TypeError):
             cluster = Cluster(**settings)
             if cluster.begin():
@@ -64,7 +65,7 @@ class ClusterPool:
     def take(
         self, settings: Mapping[str, Any], *, outlive: bool = False, others_follow: bool = False
     ) -> Cluster:
-        """A cluster that is up; ``outlive``: it does not end with this process."""
+        """Return a cluster that is up; with ``outlive``, it survives this process."""
         if others_follow:
             expect_more()
         if self._ahead is not None:
@@ -72,7 +73,7 @@ class ClusterPool:
             now = _Circumstances.now(settings)
             (wanted, cluster), self._ahead = self._ahead, None
             if wanted == now and not outlive:
-                # If it failed, the next one reports the reason.
+                # If the prepared start has failed, the new start below reports the reason.
                 with contextlib.suppress(PodwireError):
                     return cluster.start()
             else:

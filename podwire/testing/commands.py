@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.node_messages import ExecInput
     from podwire.emulator.kube.client.rest import RestClient
 
-# With the fifth version a client can end the input.
+# Version 5 of the protocol lets a client close stdin.
 PROTOCOLS: Final = ("v5.channel.k8s.io",)
 STDIN, STDOUT, STDERR, ERROR, CLOSE = 0, 1, 2, 3, 255
 # An error quotes this many characters from the end of each stream, where the reason usually is.

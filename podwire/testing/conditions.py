@@ -28,9 +28,9 @@ class UnreachableError(PodwireError, TimeoutError):
 
 
 def parse_condition(text: str) -> Condition:
-    """``ready``, ``delete``, ``create``, ``condition=NAME[=VALUE]``, ``jsonpath={…}[=VALUE]``.
+    """Return the predicate for a condition of ``Cluster.wait``; raises UsageError.
 
-    Raises UsageError for others.
+    ``text`` is ready, delete, create, ``condition=NAME[=VALUE]`` or ``jsonpath={…}[=VALUE]``.
     """
     kind, equals, rest = text.partition("=")
     match kind:
@@ -165,7 +165,7 @@ def _is_observed(obj: Mapping[str, Any]) -> bool:
 
 
 def describe_state(obj: Mapping[str, Any]) -> str:
-    """What an object that is waited for lacks, and where to read more."""
+    """Describe why an object is not ready, with the kubectl command that shows more."""
     status = _status(obj)
     found = [str(status["phase"])] if "phase" in status else []
     found += containers_that_wait(status)
@@ -182,7 +182,7 @@ def describe_state(obj: Mapping[str, Any]) -> str:
 
 
 def containers_that_wait(status: Mapping[str, Any]) -> list[str]:
-    """Why containers of a pod with this status do not run."""
+    """Return the name and the reason of each waiting or terminated container of a pod."""
     found = []
     for kind in ("initContainerStatuses", "containerStatuses"):
         for each in status.get(kind) or ():

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from podwire.testing.cluster import Cluster
 
-# Of each node; some 100 MB of full packets.  A test that needs more can capture what it looks for.
+# The limit for each node, which is about 100 MB of full packets.
 MAX_PACKETS: Final = 100_000
 # File systems have names of up to 255 bytes, and a node's name takes up to 63.
 MAX_NAME: Final = 150
@@ -29,7 +29,7 @@ END_TIMEOUT_S: Final = 2.0
 
 @contextlib.contextmanager
 def record(cluster: Cluster, folder: str, test: str) -> Generator[list[Path]]:
-    """Record into ``folder``, which is made; yields the files."""
+    """Run ``podwire capture`` for each node during the block; yield the files in ``folder``."""
     files = _files(cluster, folder, test)
     with contextlib.ExitStack() as stack:
         programs = [

@@ -44,7 +44,7 @@ POLL_S: Final = 0.05
 
 
 def read_manifest(manifest: Manifest) -> list[Object]:
-    """The objects of a file, a directory, a text of several lines or in braces, or of mappings.
+    """Return the objects of a file, a directory, mappings, or a multi-line or JSON string.
 
     Raises UsageError with the file's name.  A value that a text loses causes a PodwireWarning.
     """
@@ -75,7 +75,7 @@ def _files(path: Path) -> list[Path]:
 
 
 class Objects:
-    """Reads and writes objects; kinds are asked for once, and again when one is missing."""
+    """Reads and writes objects; API discovery is cached, and repeated when a kind is missing."""
 
     def __init__(self, client: RestClient) -> None:
         self.client = client
@@ -100,7 +100,7 @@ class Objects:
             return of_object(await self.discover(), obj, "the manifest")
 
     async def kind(self, name: str) -> Kind:
-        """The kind that is called ``pods``, ``po`` or ``deployments.apps``; UsageError."""
+        """Look up a name such as ``pods``, ``po`` or ``deployments.apps``; raises UsageError."""
         try:
             return find(self._kinds, name)
         except UsageError:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 MAX_TARGETS: Final = 1000
 MAX_NAME_LENGTH: Final = 2048
-# The minimum and maximum number of targets of each verb.
+# The minimum and maximum number of targets of each subcommand.
 VERBS: Final = {
     **{
         name: (1, 2 if kind.has_sides else MAX_TARGETS)

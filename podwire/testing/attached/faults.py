@@ -1,4 +1,4 @@
-"""Injects and heals a run's faults, beside those of the user and of other runs.
+"""Injects and heals a run's faults, and leaves those of the user and of other runs alone.
 
 A stored fault has the run as its ``owner``.  A machine has at most one fault, and only its process
 or supervisor knows it; ``machine_mark`` shows that it came from a run.

@@ -1,4 +1,9 @@
-"""The API client of a ``Cluster`` object in real time."""
+"""The API client of a ``Cluster`` object in real time.
+
+Served code may call methods of ``Cluster``, such as ``session`` or ``cut``.  The socket hooks would
+send their requests through the caller's pod, so these are marked as the test's; see
+``serving/network/entrances.py``.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +25,7 @@ IS_CLUSTER_REQUEST: Final = contextvars.ContextVar("podwire_cluster_request", de
 
 
 class ClusterClient(RestClient):
-    """Marks its requests, which are the test's even if served code calls ``session`` or ``cut``."""
+    """Sets ``IS_CLUSTER_REQUEST`` while it sends a request."""
 
     async def _send(self, *args: Any, **options: Any) -> aiohttp.ClientResponse:
         IS_CLUSTER_REQUEST.set(True)

@@ -18,14 +18,14 @@ from podwire.cluster.state.home import home
 from podwire.emulator.base.errors import PodwireError
 from podwire.emulator.host.watched_process import has_ended
 
-# The files of a cluster in virtual time; the process that has them follows.
+# The prefix of the directory of a virtual-time cluster or of a search; its owner's pid follows.
 FOLDER: Final = "podwire-virtual-"
 # The same for the temporary files of one run of a search in real time.
 RUN_FOLDER: Final = "podwire-run-"
 
 
 def create_directory(prefix: str = FOLDER) -> Path:
-    """A directory for a cluster of this process."""
+    """Create a temporary directory; ``remove_leftovers`` deletes it once this process is gone."""
     return Path(tempfile.mkdtemp(prefix=f"{prefix}{os.getpid()}-"))
 
 

@@ -16,19 +16,20 @@ from podwire.testing.backends.warm import Running, WarmProcess
 EXIT_USAGE: Final = 2
 
 _warm: WarmProcess | None = None
+# The number of ``up`` commands so far; ``expect_more`` raises it to at least 1.
 _starts = 0
 
 
 def begin_podwire(subcommand: str, *options: str) -> Running | None:
     """Begin to run a subcommand in the warm process, for ``complete``.
 
-    None if there is none yet: ``run_podwire`` and ``run_podwire_now`` can do it.
+    Returns None without a warm process; the caller then uses ``run_podwire`` or its blocking form.
     """
     return _started_warm((subcommand, *options), _environment())
 
 
 def complete(running: Running) -> str:
-    """The output of a subcommand; raises as ``run_podwire`` does."""
+    """Wait for a subcommand and return its output; raises as ``run_podwire`` does."""
     try:
         return _result(*running.wait())
     except BaseException:
@@ -38,7 +39,7 @@ def complete(running: Running) -> str:
 
 
 async def complete_later(running: Running) -> str:
-    """Do the same without blocking the event loop."""
+    """Like ``complete``, but without blocking the event loop."""
     try:
         ended = await shielded(waiting := asyncio.ensure_future(asyncio.to_thread(running.wait)))
     except asyncio.CancelledError:
@@ -71,7 +72,7 @@ async def run_podwire(subcommand: str, *options: str) -> str:
 
 
 def run_podwire_now(subcommand: str, *options: str) -> str:
-    """The same for code that is not asynchronous."""
+    """Like ``run_podwire``, but blocking."""
     done = subprocess.run(
         podwire_command(subcommand, *options),
         stdin=subprocess.DEVNULL,
@@ -83,15 +84,15 @@ def run_podwire_now(subcommand: str, *options: str) -> str:
 
 
 def expect_more() -> None:
-    """Use the warm process from the first cluster on: others will follow."""
+    """Use the warm process from the first cluster on, because more clusters will follow."""
     global _starts
     _starts = max(_starts, 1)
 
 
 def _started_warm(argv: tuple[str, ...], environment: dict[str, str]) -> Running | None:
-    """Start a command in the warm process, which is there from a process' second cluster on.
+    """Start a command in the warm process, which exists from this process's second cluster on.
 
-    A single one starts faster alone: it imports while its servers run already.
+    A single cluster starts faster without it, because its imports overlap with its startup.
     """
     global _warm, _starts
     if _warm is not None and _warm.owner != os.getpid():
@@ -112,6 +113,6 @@ def _result(code: int, out: bytes, err: bytes) -> str:
 
 
 def _environment() -> dict[str, str]:
-    """That of this process, with its Podwire first."""
+    """Return this process's environment, with this copy of Podwire first on PYTHONPATH."""
     path = os.pathsep.join(filter(None, (IMPORT_ROOT, os.environ.get("PYTHONPATH"))))
     return {**os.environ, "PYTHONPATH": path}

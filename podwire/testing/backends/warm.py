@@ -32,7 +32,7 @@ if TYPE_CHECKING:
 
 
 class Ended(NamedTuple):
-    """What came of a command; the exit code is that of ``subprocess``."""
+    """The result of a command; ``exit_code`` is like the ``returncode`` of ``subprocess``."""
 
     exit_code: int
     out: bytes
@@ -40,13 +40,14 @@ class Ended(NamedTuple):
 
 
 class Running:
-    """A command that was started; ``wait`` comes first."""
+    """A command that was started; call ``wait`` before ``has_ended``."""
 
     def __init__(self, answers: io.FileIO, out: Any, err: Any) -> None:
         self._answers, self._out, self._err = answers, out, err
         self._pid = 0
+        # ``terminate`` was called, perhaps before the pid was known.
         self._is_unwanted = False
-        # The next response reports its exit.
+        # ``wait`` has read the result; any further response is the exit of the supervisor.
         self._is_done = False
 
     def _number(self) -> int:
@@ -61,16 +62,16 @@ class Running:
         return bool(poll.poll(within_s * 1000))
 
     def terminate(self) -> None:
-        """Have it end early, also while another thread waits."""
+        """Send SIGTERM to the command, also while another thread is in ``wait``."""
         self._is_unwanted = True
         if self._is_done and (self._answers.closed or self._has_response(0)):
-            return  # its number may be another's
+            return  # it has exited, and its pid may have been reused
         if self._pid:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(self._pid, signal.SIGTERM)
 
     def wait(self) -> Ended:
-        """Wait until it exits, or has done its work."""
+        """Wait until the command exits, or reports that its cluster is up."""
         with self._out, self._err:
             self._pid = self._number()
             if self._is_unwanted:
@@ -84,7 +85,7 @@ class Running:
             return Ended(code, self._out.read(), self._err.read())
 
     def has_ended(self, within_s: float) -> bool:
-        """Wait for a command that did its work to exit; return whether it did.  Call once."""
+        """Wait for the supervisor of a cluster to exit; return whether it did.  Call once."""
         with self._answers:
             return self._has_response(within_s) and bool(self._answers.readline())
 
@@ -94,7 +95,7 @@ class Running:
 
 
 class WarmProcess:
-    """The process; it exits with this one."""
+    """The server process that forks the commands; it exits with this process."""
 
     def __init__(self, environment: Mapping[str, str]) -> None:
         self.owner = os.getpid()
@@ -119,7 +120,7 @@ class WarmProcess:
             self._process.wait()
 
     def start(self, argv: Sequence[str], environment: Mapping[str, str]) -> Running | None:
-        """Start ``podwire`` with these words; None if this process cannot."""
+        """Start ``podwire`` with these arguments; return None if the server has exited."""
         if self._process.poll() is not None:
             return None
         ours, theirs = os.pipe()

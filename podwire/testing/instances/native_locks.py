@@ -73,7 +73,10 @@ def _variables_of_extensions() -> list[Any]:
 
 
 def _is_lock_class(cls: type) -> bool:
-    """Cython modules also have the classes that they import, such as the locks of asyncio."""
+    """Return whether a class is a lock outside the standard library.
+
+    Cython modules also have the classes that they import, such as the locks of asyncio.
+    """
     if not (_defines(cls, "acquire") and _defines(cls, "release")):
         return False
     is_standard = str(cls.__module__).partition(".")[0] in sys.stdlib_module_names

@@ -43,7 +43,7 @@ class Loss(NamedTuple):
     """Why a packet has not continued on its way."""
 
     cause: str
-    # The protocol, such as "ARP", if the packet only waits, and that protocol's was dropped.
+    # If the packet only waits for an address resolution that was dropped: its protocol, as "ARP".
     awaited: str = ""
 
 

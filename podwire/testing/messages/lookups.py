@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 # A lookup takes several round trips, which a delay multiplies; a lost query costs seconds.
 SLOW_LOOKUP_S: Final = 25 * LATE_S
-# Drops of older ones are not attributed.
+# Only the latest so many queries are tracked; drops of older ones are not attributed.
 MAX_QUERIES: Final = 1024
 HEADER_LEN: Final = 12
 

@@ -34,9 +34,9 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Drop
     from podwire.testing.backends.machines import Machines
 
-# If an older pod restarts, it is reported as a new one.
+# Only the latest so many pods are tracked.  If an older pod restarts, it is reported as a new one.
 MAX_PODS: Final = 10_000
-# How the description of a fault ends.
+# The end of a fault's description in a drop, which the report omits.
 HINT: Final = " (podwire heal)"
 NO_LISTENER: Final = "nothing listens on the port"
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.stack.packet import Drop, Packet
     from podwire.emulator.net.stack.skb import Skb
 
-# Drops of older ones are not attributed.
+# Only the latest so many resolutions are tracked; drops for older ones are not attributed.
 MAX_RESOLUTIONS: Final = 4096
 
 

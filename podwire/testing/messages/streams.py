@@ -31,9 +31,9 @@ if TYPE_CHECKING:
     from podwire.testing.messages.pods import Pod
 
 
-# Of handshakes, and of ends with undelivered messages.  Drops of older ones are not attributed.
+# Only the latest so many handshakes, and ends with undelivered messages, get their drops recorded.
 MAX_ENDS: Final = 4096
-# Of one end; further writes count as part of the last message.
+# The undelivered messages of one end; further writes count as part of the last message.
 MAX_UNDELIVERED: Final = 10_000
 # The same while no pod has accepted the connection, which may lead to the API server.
 MAX_WITHOUT_PEER: Final = 8
@@ -100,6 +100,7 @@ class _Write:
     message: Message
     start: int
     end: int
+    # Its first bytes, to decide whether a write continues it; emptied when the next message begins.
     head: bytes
     retransmitted_at: float = 0.0
 

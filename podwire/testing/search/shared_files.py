@@ -34,8 +34,10 @@ MAX_COMPARED_BYTES: Final = MAX_FILE_BYTES // 16
 class OpenFile(NamedTuple):
     """A file that the test's process has open for writing; runs inherit its descriptor."""
 
+    # The descriptor.
     number: int
     path: str
+    # The position before the runs, to which it is reset.
     offset: int
     is_readable: bool
     # Whether it has no name, like a ``TemporaryFile``.
@@ -90,7 +92,7 @@ def is_below(path: str, directories: Collection[str]) -> bool:
 
 
 class SharedFiles:
-    """The side of the search's own process."""
+    """Restores the shared files between runs; it lives in the search's own process."""
 
     def __init__(self, folder: Path, open_files: Sequence[OpenFile] = ()) -> None:
         """``folder`` belongs to the search, and its files are restored by other means."""
@@ -149,7 +151,7 @@ class SharedFiles:
 
 
 class RunFiles:
-    """The side of a run: ``note`` receives its accesses."""
+    """Saves the originals of what one run changes, and finds out which files are state."""
 
     def __init__(self, shared: SharedFiles) -> None:
         self._originals = shared.originals

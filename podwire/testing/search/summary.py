@@ -1,4 +1,4 @@
-"""What a search has done, as plain data: merges that of several workers, and words it.
+"""The summary of a search as plain data: merges those of several workers, and formats the result.
 
 An entry is also an element of ``searches`` in the JSON file of ``--podwire-summary``, which
 docs/search-reference.md describes.

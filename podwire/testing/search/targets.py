@@ -260,7 +260,8 @@ def _target_error(
 
 
 def _servers(cluster: ClusterFaults, pods: Sequence[_Pod]) -> list[_Pod]:
-    """Return the pods that have a port.  A request for the Services would delay stored replays."""
+    """Return the pods that have a port."""
+    # Services are not consulted: one more API request would shift the timing of stored replays.
     listening = {place[:2] for place, replica in cluster._served.items() if replica.has_port}
     for program in cluster._host_programs:
         if program.port is not None:

@@ -1,5 +1,6 @@
 """Reads from a running function's bytecode whether it runs only once.
 
+``loaded_settings`` uses this to recognize a function that a cache or a flag guards.
 The source is of no use, because a script on standard input has none.  The results are estimates.
 """
 
@@ -109,7 +110,8 @@ def _possible_wrappers(frame: FrameType) -> Iterator[object]:
 
 
 def _is_cache_of(wrapper: Any, code: CodeType) -> bool:
-    """Use no attribute of an unknown object, which may be a lazy proxy."""
+    """Return whether an object is a cache around the function with this code."""
+    # The lookup is static because an unknown object may be a lazy proxy.
     if type(wrapper) in (classmethod, staticmethod):
         wrapper = wrapper.__func__
     if inspect.getattr_static(wrapper, "cache_clear", None) is None:

@@ -57,7 +57,7 @@ def prepared_for_crashes() -> Generator[None]:
 
 @functools.cache
 def _install_audit_hook() -> None:
-    """Python cannot remove the hook, but it affects only the threads of crashed pods."""
+    # Python cannot remove the hook, but it affects only the threads of crashed pods.
     audit.listen(EFFECTS, _before_effect)
 
 

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 
 def pod_transport(network: AsyncioNetwork) -> httpx.AsyncHTTPTransport:
-    """For ``httpx.AsyncClient(transport=…)``."""
+    """Return a transport for ``httpx.AsyncClient`` that connects through a pod's network."""
     transport = httpx.AsyncHTTPTransport()
-    # There is no argument for it, and httpx translates the errors of any pool.
+    # httpx has no argument for the network backend, but translates the errors of any pool.
     pool = httpcore.AsyncConnectionPool(
         ssl_context=ssl.create_default_context(), network_backend=_Backend(network)
     )

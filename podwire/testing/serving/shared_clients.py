@@ -65,7 +65,7 @@ def _borrow_from_aiohttp(instance: Instance, original: Hook, connection: Any, *a
 
 
 def _assign_requests(holdings: Holdings, original: Hook, pool: Any) -> Any:
-    """The pool calls this immediately after it has queued the caller's request."""
+    """Record the owner of each new request; the pool calls this right after it has queued one."""
     for request in pool._requests:
         if request not in _KNOWN_REQUESTS:
             _KNOWN_REQUESTS.add(request)

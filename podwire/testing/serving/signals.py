@@ -140,7 +140,7 @@ def _add_handler(instance: Instance, _: Hook, sig: int, callback: Any, *args: An
 
 
 def _all_tasks(instance: Instance, original: Hook, loop: Any = None) -> Any:
-    """Handlers often cancel all tasks, which must not include those of the test or the cluster."""
+    """Return only the pod's tasks, because signal handlers often cancel all that they get."""
     if (loop or asyncio.get_running_loop()) is not instance.loop:
         return original(loop)
     own = outside_pods().run(freezer.tasks, instance.loop, CURRENT, instance)

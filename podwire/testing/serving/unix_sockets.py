@@ -28,7 +28,7 @@ def _create(instance: Instance, original: Hook, sock: Any, /, *args: Any, **opti
 
 
 def _is_for_program() -> bool:
-    """Podwire and event loops close their own socket pairs."""
+    """Return whether the program creates the socket; Podwire and event loops close their own."""
     frame: Any = sys._getframe()
     while frame.f_back is not None and frame.f_globals.get("__name__") in _PASSING:
         if frame.f_code.co_name == "accept":

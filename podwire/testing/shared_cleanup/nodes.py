@@ -9,7 +9,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.supervisor_messages import ClusterStatus
 
-# Names for a node that exists only while the last one is replaced.
+# A cluster's last node cannot be removed.  If it collides with every missing node, a temporary node
+# with one of these names is added first.
 SPARES: Final = ("podwire-spare-a", "podwire-spare-b")
 
 

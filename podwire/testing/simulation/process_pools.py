@@ -20,7 +20,7 @@ def _reject(pool: object) -> Exception:
 
 
 def _submit(original: Hook, pool: Any, /, *args: Any, **options: Any) -> Any:
-    """The first job starts the executor's thread; one from before the simulation still works."""
+    # The first job starts the executor's thread; a thread from before the simulation still works.
     if THREAD.simulation is not None and pool._executor_manager_thread is None:
         raise _reject(pool)
     return original(pool, *args, **options)

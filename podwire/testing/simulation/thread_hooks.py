@@ -93,7 +93,7 @@ def _wait_on_loop() -> Callable[[Callable[[float], object], float | None], bool]
 
 
 def _is_called_by_import() -> bool:
-    """The import system takes locks while it cleans up, so a thread must not end there."""
+    """Return whether the import system takes the lock; a thread must not end in its cleanup."""
     frame: Any = sys._getframe(2)
     while frame is not None and frame.f_globals.get("__name__") in _HOOK_MODULES:
         frame = frame.f_back

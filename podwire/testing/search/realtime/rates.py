@@ -73,7 +73,10 @@ def _repeat(pool: RealPool, run: Run, count: int) -> list[Outcome | Died]:
 def _rate_of(
     pool: RealPool, run: Run, is_same: Callable[[Outcome], bool], outcomes: list[Outcome | Died]
 ) -> Rate:
-    """Sort outcomes.  Failures that only starved runs had count if they recur with fewer others."""
+    """Classify the outcomes of repetitions.
+
+    A failure that occurred only in runs starved of CPU time counts if it recurs at lower load.
+    """
     died = [each for each in outcomes if isinstance(each, Died)]
     ended = [each for each in outcomes if isinstance(each, Outcome)]
     failed = sorted((each for each in ended if each.failure), key=lambda each: each.is_starved)

@@ -37,7 +37,7 @@ def release(instance: Instance) -> None:
 
 
 def _has_unread_rows(cursor: object) -> bool:
-    """A cursor drops its statement when it has fetched the last row, or is closed."""
+    # A cursor drops its statement when it has fetched the last row, or is closed.
     return any(type(each).__name__ == "Statement" for each in gc.get_referents(cursor))
 
 

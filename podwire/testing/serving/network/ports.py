@@ -22,6 +22,7 @@ if TYPE_CHECKING:
 class Port(NamedTuple):
     """A bound address.  Sockets with SO_REUSEADDR share it until one of them listens."""
 
+    # SOCK_STREAM or SOCK_DGRAM.
     kind: int
     host: str
     number: int

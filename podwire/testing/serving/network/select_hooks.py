@@ -75,7 +75,7 @@ def _in_real_time(call: Hook, timeout_s: float | None) -> Any:
 
 
 def _reject_server_on_loop() -> None:
-    """No connection can arrive while the event loop is blocked."""
+    """Reject a server's blocking wait on the event loop, during which no connection can arrive."""
     instance = CURRENT.get()
     if instance is None or asyncio._get_running_loop() is not instance.loop:
         return
