@@ -59,6 +59,7 @@ class ClientStream:
         # Flow-control bytes of the unfinished message.
         self._unacknowledged = 0
         self._waiter: asyncio.Future[None] | None = None
+        # False while the call runs; then True for the status OK, or else the error.
         self._ended: EtcdError | bool = False
         self.status: tuple[Code, str] | None = None
         # The headers with the authentication token, if any.
@@ -126,7 +127,7 @@ class ClientCall:
         timeout_s: float,
         due_s: float,
     ) -> None:
-        """It fails if there is no answer within ``timeout_s``, by ``due_s`` on the loop's clock."""
+        """``due_s`` is the deadline on the loop's clock; ``timeout_s`` is for the error message."""
         self._connection = connection
         self._id = stream_id
         self._data: list[bytes] = []
@@ -177,7 +178,7 @@ class ClientConnection(asyncio.Protocol):
         self._header_blocks: dict[tuple[str, tuple[Header, ...]], bytes] = {}
         self._write_scheduled = False
         self._timer: asyncio.TimerHandle | None = None
-        # One for all unary calls: rings when the first of them is due.
+        # One timer for all unary calls, set to the earliest of their deadlines.
         self._deadline: asyncio.TimerHandle | None = None
         self._pinged_at = float("-inf")
         self._pings, self._awaits_ping = True, False

@@ -16,8 +16,9 @@ if TYPE_CHECKING:
 
 # Bytes of a file that are read at a time.
 PART_BYTES: Final = 256 * 1024
-# What tools keep that need the whole input, such as sort: real ones use files for more than that.
+# The limit for tools that keep their whole input, such as sort; real ones use temporary files.
 MAX_INPUT_BYTES: Final = 64 * 1024 * 1024
+# Each line counts this much toward that limit, in addition to its characters.
 _LINE_OVERHEAD_BYTES: Final = 58
 # Bytes that are read first for one line.
 _LINE_BYTES: Final = 4096
@@ -63,7 +64,7 @@ async def read_input(ctx: ShellContext, names: Sequence[str], tool: str) -> Asyn
 
 
 async def file_parts(ctx: ShellContext, name: str) -> AsyncIterator[bytes]:
-    """Yield the content of a file, of any size; others have their turn after each part."""
+    """Yield the content of a file, of any size; other tasks run after each part."""
     path, offset = ctx.path(name), 0
     if path == "/dev/stdin":
         while data := await ctx.read():

@@ -72,7 +72,7 @@ class RedisClient:
             try:
                 answer = await self._read_reply()
             except BaseException:
-                # Who is cancelled leaves an answer behind, which would be taken for the next one.
+                # A cancelled call leaves its reply unread, and the next call would receive it.
                 self.close()
                 raise
         if isinstance(answer, RedisError):

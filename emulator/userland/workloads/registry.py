@@ -41,7 +41,7 @@ class ImageNotFoundError(PullError):
 class ImageRegistry:
     """The images that a node can pull."""
 
-    # Images may have to be fetched, which takes time.
+    # Whether images may have to be fetched; if so, the kubelet calls ``pull`` and not ``resolve``.
     pulls = False
     # How to get the real image instead of a stand-in.
     _real_remedy = "source=registry gets the real one"

@@ -96,7 +96,7 @@ class RegistryWithStore(ImageRegistry):
             raise PullError(f'failed to pull and unpack image "{name}": {last}')
 
     def present(self, name: str, pulled: PulledImage | None) -> PulledImage | None:
-        """The same for images of the store, which are on every node, and can change."""
+        """Prefer the store's current image to ``pulled``: all nodes share it, and it can change."""
         try:
             reference = Reference.parse(name)
         except UsageError:

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-# Later than the cluster's CA (podwire/cluster/state/authority.py): a client that trusts the old
-# certificate does not trust the new one.  A server seldom runs for longer than this.
+# Shorter than for the cluster's CA (podwire/cluster/state/authority.py), because a client that
+# trusts the old certificate does not trust the new one.  A server seldom runs for longer than this.
 RENEW_BEFORE: Final = datetime.timedelta(days=90)
 
 

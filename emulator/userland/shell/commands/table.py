@@ -1,6 +1,6 @@
 """The table of commands.
 
-A command is a module that defines ``COMMAND``.  For example, ``text/rev.py``::
+A command is a module that defines ``COMMAND``.  For example, ``text/rev.py`` in short::
 
     from typing import Final
 

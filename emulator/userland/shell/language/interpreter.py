@@ -92,7 +92,7 @@ class Interpreter:
         self._level = 0
         self._substituted = 0
         self.signalled = asyncio.Event()
-        # The last command of a container's first process.
+        # In a container's first process: the script's last command, which replaces the shell.
         self._last: Node | None = None
         # Only the outermost shell waits for background jobs, on behalf of its output's reader.
         self._output = None if ctx.is_in_shell else ctx.stdout

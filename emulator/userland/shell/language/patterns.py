@@ -130,7 +130,7 @@ def replace(pattern: str, text: str, replacement: str, where: str) -> str:
 
 
 def expand_names(files: Files, directory: str, pattern: str) -> list[str]:
-    """The names of files that match, sorted; relative ones are those in ``directory``."""
+    """Return the sorted matches, or [] above MAX_NAMES; relative paths start at ``directory``."""
     found = [""]
     components = re.split("(/+)", pattern)
     for index, component in enumerate(components):

@@ -177,6 +177,7 @@ def parse_filter(
 
 class _Parser:
     def __init__(self, words: list[str], hosts: Mapping[str, Sequence[int]]) -> None:
+        # The tokens that are not parsed yet.
         self.left = words
         self._hosts = hosts
         # "port 80 or 443": a bare value has the qualifiers of the one before.

@@ -398,7 +398,7 @@ class _Session:
         )
 
     def _report_rejected(self, error: OSError) -> None:
-        """The kernel did not send a request."""
+        """Report a request that the kernel did not send; only one that is too long is counted."""
         if not isinstance(error, PacketTooLongError):
             self._ctx.err(f"ping: sendmsg: {os_error_text(error)}\n")
             return

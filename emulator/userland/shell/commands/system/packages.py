@@ -60,11 +60,11 @@ _SYNTAX: Final = Syntax(
 
 
 async def manage(ctx: ShellContext, argv: list[str]) -> int:
-    """``update`` and ``install`` of all three, and ``apk add``."""
+    """Install or remove packages; ``update`` and similar subcommands change nothing."""
     tool = {"apt-get": "apt", "dnf": "yum", "microdnf": "yum"}.get(argv[0], argv[0])
     args = _SYNTAX.parse(argv)
     verb, *packages = args.operands or [""]
-    # One -q only hides progress bars, except in apk.
+    # apt needs -qq: one -q only hides its progress bars.
     is_quiet = len(args.values("q")) > (tool == "apt")
     out = (lambda text: None) if is_quiet else ctx.out
     try:

@@ -21,7 +21,7 @@ _SYNTAXES: Final = {
 
 
 async def fold(ctx: ShellContext, argv: list[str]) -> int:
-    """Cut lines to a width, or put them in another order."""
+    """Wrap lines at a width (fold), or shuffle them (shuf)."""
     if argv[0] == "shuf":
         return await _shuf(ctx, argv)
     args = _SYNTAXES[argv[0]].parse(argv)

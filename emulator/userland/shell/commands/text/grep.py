@@ -46,8 +46,8 @@ class _Options(NamedTuple):
     names: list[str]
     before: int
     after: int
-    most: int | None
-    included: list[str]
+    most: int | None  # -m; None is no limit
+    included: list[str]  # the globs of --include
 
 
 def _parse(ctx: ShellContext, argv: Sequence[str]) -> _Options:
