@@ -71,7 +71,7 @@ def _of_loss(table: Table, like: Setting) -> dict[str, dict[str, Bar]]:
 def _over_nodes(
     table: Table, name: str, networks: Sequence[str]
 ) -> dict[str, list[tuple[float, float]]]:
-    """The medians of one figure without loss, in virtual time if there are any."""
+    """Return a metric's medians without loss, measured with the clock that most settings have."""
     clocks = [setting.clock for setting in table if not setting.loss_percent]
     clock = max(clocks, key=clocks.count, default="")
     return {

@@ -21,7 +21,7 @@ LEAST_BAR: Final = 0.001
 
 
 class Bar(NamedTuple):
-    """``value`` inf: not within ``limit``; ``high`` ends the thin line behind the bar."""
+    """A bar of length ``value`` with a whisker to ``high``; ``inf`` is drawn at ``limit``."""
 
     value: float
     high: float

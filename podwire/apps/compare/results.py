@@ -48,7 +48,10 @@ class Run:
 
 
 class Figure(NamedTuple):
-    """One figure of one network; ``missed`` values were not there within ``limit``."""
+    """The statistics of one metric of one network.
+
+    ``missed`` of the ``samples`` timed out after ``limit`` seconds, and count as ``inf``.
+    """
 
     median: float
     p99: float
@@ -82,7 +85,7 @@ def summarize(values: Sequence[float], limit: float = math.inf) -> Figure:
 
 
 def by_setting(runs: Iterable[Run]) -> Table:
-    """The figures of all runs, in the order of FIGURES."""
+    """Aggregate all runs into a table, in the order of METRICS."""
     values: dict[tuple[Setting, str, str], list[float]] = defaultdict(list)
     limits: dict[tuple[Setting, str, str], float] = {}
     for run in runs:
@@ -101,7 +104,7 @@ def by_setting(runs: Iterable[Run]) -> Table:
 
 
 def _with_share(values: Values) -> dict[str, Sequence[float]]:
-    """Add how much more than the mean the busiest machine sends."""
+    """Add the metric "share": the busiest machine's traffic divided by the mean."""
     octets = values.get("octets")
     if not octets or not any(octets):
         return dict(values)

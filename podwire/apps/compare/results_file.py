@@ -26,12 +26,10 @@ from podwire.emulator.base.files.textfile import decode_text, read_bytes
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-# The result of one run, and the content of a file.
-
 
 @dataclass(frozen=True)
 class Format[R, T]:
-    """How one kind of results is stored."""
+    """How one kind of results is stored; R is the result of one run, T the content of a file."""
 
     of_runs: Callable[[Sequence[R]], T]
     # The values of the second argument replace those of the first, in their positions.

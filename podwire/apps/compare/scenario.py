@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
     from podwire.apps.compare.cluster import MeasuredCluster
 
-    # By the names of FIGURES: a value for each node, machine, or change.  ``inf``: not within the
+    # By the names of METRICS: a value for each node, machine, or change.  ``inf``: not within the
     # limit of the scenario.
     Values = Mapping[str, Sequence[float]]
 

@@ -49,7 +49,7 @@ for scale: one ping per second is 84 B/s
 
 
 def format_number(value: float) -> str:
-    """Two digits that count at least: 0.061, 6.7, 240, 27000."""
+    """Keep at least two significant digits, up to three decimals: 0.061, 6.7, 240, 27000."""
     if value == 0:
         return "0"
     if abs(value) < 0.001:
@@ -59,7 +59,7 @@ def format_number(value: float) -> str:
 
 
 def format_figure(figure: Figure) -> str:
-    """``median (p99)``; "never" with the time that was waited for values that were missed."""
+    """Return ``median (p99)``; a value that timed out is ``>N``, with the limit in seconds."""
     middle, high = (
         f">{figure.limit:.0f}" if math.isinf(value) else format_number(value)
         for value in (figure.median, figure.p99)

@@ -44,7 +44,7 @@ class Variant:
 
 
 def known() -> dict[str, Variant]:
-    """All that Podwire's own networks bring, by the names of their columns."""
+    """Return the variants of the built-in networks, by the names of their columns."""
     found = {}
     for name in networks.NAMES:
         kind = networks.find(name)

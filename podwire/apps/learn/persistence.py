@@ -33,6 +33,8 @@ _POD_NAMESPACE: Final = "cni-"
 
 
 class _State(NamedTuple):
+    """A machine's journal, and its lines of _LIST_UNRECORDED."""
+
     changes: list[NodeChange]
     unrecorded: set[str]
 
@@ -133,7 +135,7 @@ class Persistence:
         return False
 
     async def _append(self, step: Command) -> None:
-        """Use a subshell, so that the step's ``exit`` and variables do not affect later steps."""
+        """Append a step to the boot script, in a subshell to contain its ``exit`` and variables."""
         text = f"(\n{step.script}\n)\n"
         done = await self._machines.run_on_node(step.node, ("sh", "-ec", _APPEND), text)
         if done.exit_code:

@@ -80,7 +80,7 @@ class _Table(NamedTuple):
 
 
 def _stage(exercise: Exercise, action: str, *scripts: tuple[str, str]) -> Stage:
-    """Return a stage that runs scripts, each after its machine; "" is the first node."""
+    """Return a stage that runs (machine, script) pairs; the machine "" is the first node."""
     steps = [Command(machine or "kubectl", script, node=machine) for machine, script in scripts]
     return Stage(action, partial(exercise.perform, steps))
 

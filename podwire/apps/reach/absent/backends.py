@@ -1,4 +1,4 @@
-"""Tells a Service whose pods are absent from one whose selector has a mistake; pure.
+"""Distinguishes a Service whose pods are absent from one whose selector has a mistake; pure.
 
 An operator or the control plane often creates the pods of a Service, and a stand-in then takes
 their place.  A Service that was meant for a workload of the input gets none, so that it remains

@@ -58,6 +58,7 @@ class Rule(NamedTuple):
 
     scope: Scope
     subject: Selector
+    # None for an address block, whose only peers are ``addresses``.
     peer: Selector | None
     addresses: Ranges
     numbers: Ranges

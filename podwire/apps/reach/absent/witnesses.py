@@ -40,7 +40,7 @@ _OF_PEER: Final = "peer "
 class _Change(NamedTuple):
     """A rule that only one side has; if ``is_implied``, that side lacks the subject's policy."""
 
-    side: int
+    side: int  # 0 is the base of the diff, and 1 the input
     rule: Rule
     is_implied: bool = False
 

@@ -1,6 +1,6 @@
 """Lists how the planned cluster differs from its input, since each difference may hide a fault.
 
-``compare`` holds each object of a dump against its copy, so it also finds a kind or a field that no
+``compare`` checks each object of a dump against its copy, so it also finds a kind or field that no
 other module knows.  The modules that replace something with a guess ``add`` that to the same list.
 All differences of one type share a line, whatever the size of the dump.  This module is pure.
 """

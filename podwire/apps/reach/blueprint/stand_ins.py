@@ -70,6 +70,7 @@ class StandIns:
     follows_services: bool
     # The target ports of Services on which they do not listen.
     closed_ports: Collection[WorkloadPort]
+    # Whether the pods of ingress-nginx run its emulation instead of a stand-in.
     serves_ingresses: bool
 
     def spec(self, workload: Workload, template: Object) -> Object:
