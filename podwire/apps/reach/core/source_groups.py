@@ -25,7 +25,7 @@ class SourceGroups:
             self._by_traits[of_source].append(source)
 
     def toward(self, targets: Iterable[End], apart: Iterable[End] = ()) -> list[list[End]]:
-        """Split all sources into groups whose first one answers for the others.
+        """Split all sources into groups; the result of a group's first source applies to all.
 
         Each source in ``apart`` gets a separate group.
         """

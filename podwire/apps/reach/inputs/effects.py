@@ -125,7 +125,10 @@ def _cilium_spec(spec: Any) -> Doubt:
 
 
 def _cilium_direction(spec: Object, direction: str) -> Influence:
-    """Allow rules add to those of NetworkPolicies, and any rule isolates the pod by default."""
+    """Return the influence of a Cilium spec on one direction.
+
+    Its allow rules add to those of NetworkPolicies, and any rule isolates the pod by default.
+    """
     # The rule {} allows nothing; it only isolates.
     allowing = [rule for rule in _rules(spec, direction) if rule != {}]
     denying = _rules(spec, f"{direction}Deny")
@@ -155,7 +158,7 @@ def _cilium_ports(rule: Any) -> Ranges:
 
 
 def _antrea(policy: Object) -> Doubt:
-    """Antrea's rules precede NetworkPolicies, and do not isolate the pods that they select."""
+    """Return the effect of Antrea's rules, which precede NetworkPolicies and isolate no pod."""
     spec = policy.get("spec")
     subjects = list(_rules(spec, "appliedTo"))
     for rule in (*_rules(spec, "ingress"), *_rules(spec, "egress")):
@@ -175,7 +178,7 @@ def _antrea(policy: Object) -> Doubt:
 
 
 def _calico(policy: Object) -> Doubt:
-    """Only the rules with a match that is not emulated are left out of the cluster."""
+    """Return the effect of the rules that are left out because a match is not emulated."""
     spec = policy.get("spec")
     if any(dig(spec, field) for field in ("applyOnForward", "preDNAT", "doNotTrack")):
         return ANY_DOUBT
@@ -194,7 +197,7 @@ def _calico(policy: Object) -> Doubt:
 
 
 def _cluster_policy(policy: Object) -> Doubt:
-    """The peers ``nodes`` and ``domainNames`` exist only in egress rules."""
+    """Return the effect of the peers ``nodes`` and ``domainNames``; only egress rules have them."""
     to_pods = to_others = NO_INFLUENCE
     for rule in items(policy, "spec", "egress"):
         influence = _by_action(dig(rule, "action"), ALL_PORTS)
@@ -221,7 +224,8 @@ def _istio_authorization(policy: Object) -> Doubt:
 
 
 def _istio_authentication(policy: Object) -> Doubt:
-    """Only the mode STRICT rejects clients; an unset mode is that of a wider policy."""
+    """Return the effect of a PeerAuthentication, which rejects clients only in the mode STRICT."""
+    # An unset mode is inherited from a wider policy.
     settings = [dig(policy, "spec", "mtls")]
     by_port = dig(policy, "spec", "portLevelMtls")
     if isinstance(by_port, dict):

@@ -86,6 +86,7 @@ class Inputs:
     unenforced: tuple[Unenforced, ...]
     skipped_files: tuple[str, ...]
     skipped_kinds: Mapping[str, int]
+    # A report shows these among its notes; the report's warnings come from ``gaps``.
     warnings: tuple[str, ...] = ()
     indirect: tuple[Indirect, ...] = ()
     # The objects that may be deployed differently from how they were read, each as a sentence.

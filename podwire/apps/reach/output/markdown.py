@@ -15,7 +15,8 @@ if TYPE_CHECKING:
     from podwire.apps.reach.output.sections import Section
     from podwire.apps.reach.result import Reachability
 
-# GitHub rejects a longer comment than 65,536 characters; the rest is for titles and the summary.
+# These three limits count characters.  GitHub rejects a comment of more than 65,536, and the
+# entries must leave space for the titles and the summary.
 MAX_ENTRIES: Final = 62_000
 # The urgent sections can take this much of it; the others share what is left.
 MAX_URGENT: Final = 54_000
