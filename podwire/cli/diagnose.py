@@ -15,8 +15,8 @@ from podwire.diagnosis.lasting_findings import settled_findings
 if TYPE_CHECKING:
     import argparse
 
-# New objects after which the collector runs.  Evidence and flows have no cycles, and with Python's
-# 700 the search for them takes a third of the time in a large cluster.
+# New objects after which the garbage collector runs.  Evidence and flows have no cycles, and with
+# a threshold of 700 the search for cycles takes a third of the time in a large cluster.
 COLLECT_AFTER: Final = 1_000_000
 
 

@@ -11,7 +11,7 @@ import tempfile
 from pathlib import Path
 from typing import Final
 
-# In this order where neither $VISUAL nor $EDITOR names one, and the typed one is missing.
+# Tried in this order if $VISUAL and $EDITOR are unset, and the host lacks the typed editor.
 EDITORS: Final = ("sensible-editor", "nano", "vim", "vi", "emacs")
 
 
@@ -22,9 +22,9 @@ def has_terminal() -> bool:
 
 
 def edit_text(program: str, name: str, data: bytes | None) -> bytes | None:
-    """Let the user edit a text; returns None if it was not saved.
+    """Return the file's content after editing; None if the editor failed or left no file.
 
-    ``program`` is what was typed, ``name`` the file's, ``data`` None for a new one.
+    ``program`` is the editor that the user typed.  ``data`` is None for a new file.
     """
     chosen = os.environ.get("VISUAL") or os.environ.get("EDITOR")
     words = shlex.split(chosen) if chosen else []

@@ -129,7 +129,7 @@ def _load(words: Sequence[str]) -> int:
     if not 1 <= len(words) <= 2:
         raise UsageError("usage: podwire images load FILE [NAME]")
     if words[0] == "-":
-        # Layers come before what names them: the whole archive is needed.
+        # Layers precede the manifest that names them, so the archive cannot be streamed.
         with _store().temporary_file() as archive:
             shutil.copyfileobj(sys.stdin.buffer, archive)
             archive.flush()
@@ -146,7 +146,7 @@ def load_archive(
 ) -> list[StoredImage]:
     """Load the images of an archive into the user's store; ``name`` is for one that has none.
 
-    Raises UsageError, which calls the file ``called``.  For ``names`` see ``ImageStore``.
+    Raises UsageError; ``called`` replaces the path in its text.  For ``names`` see ``ImageStore``.
     """
     from podwire.emulator.host.oci.core.documents import ImageError
     from podwire.emulator.host.oci.loading import load

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from podwire.emulator.host.control.transport import Connector
     from podwire.emulator.kube.client.rest import RestClient
 
-# How often the status is read after a connection has ended: on a busy host, it shows a loss late.
+# Reads of the status after a disconnection; on a busy host, it shows a lost machine late.
 DISCONNECTED_ATTEMPTS = 8
 _NAMES_LOST: Final = re.compile(r"machine \S+ has not responded")
 

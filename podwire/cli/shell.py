@@ -103,12 +103,13 @@ class _Session:
         )
         self._loop = asyncio.new_event_loop()
         self._to_node: asyncio.Queue[ExecInput] = asyncio.Queue()
-        # A line is being read; a command wants it, which may end before it comes; Ctrl-C came while
-        # no line was being read.
+        # Whether the main thread is reading a line.
         self._reading = False
+        # Whether that line is for a command, which may exit first, and not for the shell's prompt.
         self._for_command = False
+        # Whether Ctrl-C has arrived while no line was being read, since the last prompt.
         self._interrupted = False
-        # Python writes to the second when a signal arrives.
+        # Python writes each signal's number to ``_signals``; the handler reads it from ``_wakeup``.
         self._wakeup, self._signals = socket.socketpair()
         self._wakeup.setblocking(False)
 
@@ -178,9 +179,9 @@ class _Session:
             signal.pthread_kill(threading.main_thread().ident or 0, WITHDRAWAL)
 
     def _signal_came(self) -> None:
-        """Called in the session's thread when a signal arrives.
+        """Schedule the repetition of a signal, in the session's thread.
 
-        One that comes just before readline waits for a key would be noticed at the next key only.
+        Python would handle a signal that arrives just before readline blocks only at the next key.
         """
         self._loop.remove_reader(self._wakeup)
         self._loop.call_later(UNNOTICED_S, self._repeat_unnoticed)

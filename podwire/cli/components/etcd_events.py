@@ -32,7 +32,7 @@ def describe_change(change: KeyValue, ttl_s: int) -> tuple[str, str] | None:
         return _describe_lease(_subnets(found[1]), change, ttl_s)
     if found := _AFFINITY_KEY.fullmatch(change.key):
         text = f"{_subnets(found[2])} by {found[1].decode()}"
-        if not change.version:
+        if not change.version:  # the key was deleted
             return "block claim removed", text
         if _field(change.value, "state") == "confirmed":
             return "block claimed", text

@@ -68,7 +68,7 @@ class FaultSwitch:
         self._task: asyncio.Task[None] | None = None
         # The client that waits for the fault to take effect.
         self._requester: socket.socket | None = None
-        # Such as the reader of a shell's process substitution.
+        # Children that a crash must not kill, such as that of a shell's process substitution.
         self._inherited_children = _children()
 
     def listen(self, path: Path) -> Recorder | None:

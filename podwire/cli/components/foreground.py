@@ -38,10 +38,9 @@ def join_cluster(
 ) -> Iterator[tuple[ClusterPlan, ClusterDirectory]]:
     """Lock the cluster's directory for ``component``; its other components may hold it too.
 
-    Also locks the cluster's loopback range of loopback addresses in the same way if one of
-    ``hosts``, the addresses this component uses, is in it.  Yields the plan with the directory of
-    the control sockets. Raises UsageError if ``podwire up`` runs this cluster, or another cluster
-    uses the addresses.
+    Also locks the cluster's loopback range if it contains one of the component's ``hosts``.  Yields
+    the plan with the directory of the control sockets.  Raises UsageError if ``podwire up`` runs
+    this cluster, or another cluster uses the addresses.
     """
     directory = ClusterDirectory(plan.spec.name)
     try:

@@ -25,9 +25,9 @@ ADDRESS_INTERVAL_S: Final = 1.0
 
 
 def address_towards(host: str) -> str | None:
-    """This host's address from which packets to ``host`` are sent; None if that is this host.
+    """Return the source address of packets to ``host``; None if ``host`` is this host.
 
-    Raises OSError if there is no way.
+    Raises OSError if there is no route.
     """
     with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
         probe.connect((host, 9))  # chooses a route and sends nothing
@@ -55,9 +55,10 @@ async def until_moved(address: str, server: str) -> str:
 
 
 def host_name(address: str | None, has_run: Callable[[str], bool] = lambda name: False) -> str:
-    """The name of this host, with its address if other hosts know one.
+    """Return the default name of a node on this host.
 
-    ``has_run`` reports whether the cluster has a node of a name.
+    ``address`` is the host's address, by which DNS finds a container's name; with None, the result
+    is the hostname.  ``has_run`` returns whether the cluster has a node of a name.
     """
     name = socket.gethostname().lower()
     if address is None or not _CONTAINER_ID.fullmatch(name):
@@ -82,10 +83,10 @@ def name_in_dns(address: str) -> str:
 
 
 def node_name(container: str, project: str = "") -> str:
-    """The name of a container of a compose project in its network, without the project's name.
+    """Return ``node-1`` for the DNS name ``demo-node-1.demo_segment`` of a Compose container.
 
-    ``demo_node_1.demo_segment`` and, of newer versions, ``demo-node-1.demo_segment``.  Without
-    ``project``, it is taken from the network's name, which fails with Podman or a custom name.
+    Older versions of Compose write ``demo_node_1``.  Without ``project``, the project's name is
+    taken from the network's, which fails with Podman or a custom name.
     """
     name, _, network = container.partition(".")
     if not (project and name.startswith((f"{project}-", f"{project}_"))):

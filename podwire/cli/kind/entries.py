@@ -41,7 +41,7 @@ def is_kubeconfig(document: object) -> bool:
 
 
 def split(document: Document, name: str) -> tuple[list[str], list[str]]:
-    """The lists whose entry ``name`` Podwire wrote, and those where something else wrote it."""
+    """Return the ``LISTS`` whose entry ``name`` is Podwire's, and those where it is foreign."""
     named = {
         key: [_content(each, key) for each in document.get(key) or () if each.get("name") == name]
         for key in LISTS
@@ -64,7 +64,7 @@ def _content(entry: Document, key: str) -> Document:
 
 
 def _is_own_user(user: Document) -> bool:
-    """kubeadm's administrator has no token, and by default an RSA key."""
+    """Return whether Podwire wrote a user; kubeadm's has no token, and by default an RSA key."""
     subject = f"CN={ADMIN},O={MASTERS}"
     return (
         "token" in user
@@ -73,7 +73,10 @@ def _is_own_user(user: Document) -> bool:
 
 
 def _is_own_cluster(cluster: Document, *, has_user: bool) -> bool:
-    """kubeadm's CA has no path length limit, and by default an RSA key."""
+    """Return whether Podwire wrote a cluster entry.
+
+    kubeadm's CA has no path length limit, and by default an RSA key.
+    """
     if not cluster.keys() & {"certificate-authority", "certificate-authority-data"}:
         return has_user  # kubectl removes the CA when it sets insecure-skip-tls-verify
     found = _ec_certificate(cluster.get("certificate-authority-data"), "CN=kubernetes")

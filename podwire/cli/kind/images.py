@@ -82,7 +82,7 @@ def load_images(to: Destination, names: Iterable[str]) -> Iterator[str]:
 
 
 def load_image_archive(to: Destination, path: Path) -> Iterator[str]:
-    """The same for the images of an archive."""
+    """Load the images of an archive for a cluster; yields a message for each."""
     if to.obstacle:
         yield from _use_built_in(_names_in(path), to.obstacle)
         return

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def kind_clusters(kubeconfigs: list[Path]) -> list[str]:
-    """The names of its clusters, running or stopped.
+    """Return the names of the clusters that ``podwire kind`` created, running or stopped.
 
     Only an entry in ``kubeconfigs`` identifies an unmarked cluster that root created.
     """

@@ -98,7 +98,7 @@ async def _expect(
 ) -> None:
     """Print and remove each expectation once it is met, until no required one is left.
 
-    ``newest`` keeps the nodes' state.
+    ``newest`` has the latest event by kind, node and peer, and is kept from step to step.
     """
     while required:
         event = await anext(events)

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
 
     from podwire.emulator.host.control.supervisor_messages import ComponentStatus
 
-# What a client of gRPC begins with: the preface and empty SETTINGS (RFC 9113 section 3.4).  For
-# /health etcd would import a web server, half a second and 15 MB.
+# A request for /health would make etcd import a web server, which costs half a second and 15 MB.
+# So etcd is probed with the HTTP/2 preface and empty SETTINGS (RFC 9113 section 3.4).
 _HTTP2_GREETING: Final = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n" + b"\0\0\0\4\0\0\0\0\0"
 # What is copied from a node's answer.
 _NODE_FIELDS: Final = ("faults", "network_status", "dns_service", "external_services")
@@ -135,7 +135,7 @@ async def _probe(component: ComponentStatus) -> Mapping[str, object] | None:
 
 
 async def _request(url: str, request: bytes) -> None:
-    """Return when the server has answered, with whatever."""
+    """Send a request and wait for the first byte of any response; raises OSError."""
     parts = urlsplit(url)
     context = None
     if parts.scheme == "https":

@@ -19,6 +19,7 @@ class OtherMachines(NamedTuple):
 
     # This machine's name, unless it is the first.
     member: str = ""
+    # Whether this machine runs nodes, and the number of other machines.
     has_nodes: bool = False
     others: int = 0
 
