@@ -51,6 +51,7 @@ class CheckResult(NamedTuple):
     """The result of one check: ``text`` is the finding, or the problem and its fix."""
 
     what: str
+    # Whether the requirement is met.
     is_there: bool
     text: str
 
@@ -197,7 +198,7 @@ def _loopback() -> CheckResult:
 
 
 def _ports() -> CheckResult:
-    """Never fails: clusters replace the ports that are taken."""
+    """Report which default ports are taken; this never fails, because clusters use others."""
     if not loopback_is_routable():
         return CheckResult("ports", True, f"clusters take free ones from {SHARED_BASE_PORT} on")
     taken = [f"{port}/{kind}" for kind, port in PORTS if is_taken_everywhere(kind, port)]
@@ -228,5 +229,5 @@ def _home() -> CheckResult:
 
 
 def _kubectl() -> CheckResult:
-    """Never fails: there is a built-in one."""
+    """Report the host's kubectl; this never fails, because Podwire has a built-in one."""
     return CheckResult("kubectl", True, advice() or str(find_kubectl()))

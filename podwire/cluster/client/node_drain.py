@@ -53,6 +53,7 @@ class Removal:
         self._client = client
         self._force = force
         self._nodes = {node["name"]: node for node in status["nodes"]}
+        # By node: the evicted pods whose deletion a dead node cannot confirm.
         self._unconfirmed: dict[str, list[Object]] = {}
         self._volumes: dict[str, list[NodeVolume]] = {}
 
@@ -76,7 +77,7 @@ class Removal:
             yield removal
 
     def _node_name(self, name: str) -> str:
-        """Kubernetes may call a node by its address, or not know it."""
+        """Return the name of a node's Node object, which can be its address; "" if it has none."""
         return self._nodes[name].get("node_name", name)
 
     def _root(self, name: str) -> Path | None:
@@ -223,7 +224,7 @@ async def _delete_stopped(client: RestClient, pod: Object) -> None:
 
 
 async def _evict(operator: Operator, client: RestClient, pod: Object) -> None:
-    """Ask again while a disruption budget forbids it."""
+    """Evict a pod, and retry while a disruption budget forbids that."""
     operator.report(f"evicting pod {pod['metadata']['namespace']}/{pod['metadata']['name']}")
     reported = False
     while rejection := await evict(client, pod):

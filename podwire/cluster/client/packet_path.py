@@ -31,6 +31,7 @@ class State(NamedTuple):
 
     is_compiled: bool
     stale: str
+    # The ABI tags of the libraries that were compiled for other interpreters.
     other_pythons: list[str]
 
 

@@ -11,10 +11,10 @@ if TYPE_CHECKING:
 
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# The program of the pod is outside: its container has nothing to do but to be there.
+# The program runs on the host, so the pod's container is only a placeholder.
 IMAGE: Final = "registry.k8s.io/pause:3.10"
 LABEL: Final = "app"
-# They select a cluster before the in-cluster configuration does.
+# Kubernetes clients prefer these variables to the in-cluster configuration.
 CLIENT_VARIABLES: Final = ("KUBECONFIG", "KUBERNETES_MASTER")
 
 

@@ -71,7 +71,8 @@ async def add_nodes(
 
 
 def _warn_of_shared_address(operator: Operator, status: ClusterStatus, addresses: str) -> None:
-    """A cluster file may put a server on a node, but running nodes do not follow such a change."""
+    """Warn if a new node gets the address of etcd or the control plane."""
+    # A cluster file may put a server on a node, but running nodes do not follow such a change.
     for server in (status["controlplane"], status["etcd"]):
         if (ip := server.get("ip")) and ip in addresses.split(","):
             operator.warn(

@@ -19,15 +19,15 @@ if TYPE_CHECKING:
 # Nodes, control plane and etcd end one after the other; each group has some time before SIGKILL.
 DOWN_TIMEOUT_S: Final = 30.0
 POLL_S: Final = 0.01
-# How often a supervisor that is ending is looked at.
+# The longest wait for an exiting supervisor before its state is checked again.
 ENDING_POLL_S: Final = 0.5
-# The supervisor answers in milliseconds; one that does not for so long is killed.
+# A supervisor responds in milliseconds.  It is killed if no request succeeds in STUCK_AFTER_S.
 RESPONSE_TIMEOUT_S: Final = 1.0
 STUCK_AFTER_S: Final = 3.0
 
 
 async def begin_to_stop(directory: ClusterDirectory, *, keep: bool = False) -> bool:
-    """Request the shutdown, with ``keep`` of the state; False if no supervisor listens."""
+    """Request the shutdown; ``keep`` keeps the state.  Return False if no supervisor responds."""
     with contextlib.suppress(PodwireError, TimeoutError):
         async with asyncio.timeout(RESPONSE_TIMEOUT_S):
             await request_shutdown(directory.supervisor_socket, keep=keep)

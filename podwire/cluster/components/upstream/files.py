@@ -41,7 +41,7 @@ class Listeners(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Files:
-    """Their paths.  All are beside the credentials, which only the cluster's user can read."""
+    """The files' paths, in the credentials' directory, which only the cluster's user can read."""
 
     credentials: Credentials
 

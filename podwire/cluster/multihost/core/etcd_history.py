@@ -21,6 +21,7 @@ class History:
 
     def __init__(self, start: int) -> None:
         self.start = start
+        # Encoded fields of WatchResponse: the latest header (1), and the events (11).
         self._header = b""
         self._revisions: list[int] = []
         self._events: list[bytes] = []
@@ -54,7 +55,7 @@ class History:
             del self._revisions[:end], self._events[:end]
 
     def _cut(self, index: int, size: int) -> int:
-        """The index after the revision with which the events from ``index`` on reach a size."""
+        """Return the index that ends the whole revisions from ``index`` on that fill ``size``."""
         while index < len(self._events) and size > 0:
             end = bisect.bisect_right(self._revisions, self._revisions[index], index)
             size -= sum(map(len, self._events[index:end]))

@@ -39,7 +39,7 @@ DIRECT_WAIT_S: Final = 0.3
 HANDOVER_S: Final = 2.0
 # How often the first machine repeats its report, which includes round-trip times.
 REPORT_S: Final = 10.0
-# The longest wait for the faults; there are none to wait for while the first machine is away.
+# The limit of ``Mesh.held_until``: no faults can arrive while the first machine is unreachable.
 MAX_HOLD_S: Final = 2 * FIRST_RETRY.max_s
 
 
@@ -54,12 +54,15 @@ class Peer:
     links: dict[bool, Link] = field(default_factory=dict)
     # The first machine's round-trip time to it; None if that has no link to it.
     relay_trip_s: float | None = None
+    # The running attempt at a direct link, and the monotonic time before which no other starts.
     dialing: asyncio.Task[None] | None = None
     retry_at: float = 0.0
     backoff: Backoff = field(default_factory=lambda: Backoff(DIRECT_RETRY))
+    # Set once an attempt has ended, or a link has been established.
     was_dialed: asyncio.Event = field(default_factory=asyncio.Event)
     # Only between the loss of the relay and a direct link, for at most HANDOVER_S.
     handover: asyncio.Event | None = None
+    # Dropped datagrams by reason, without those that the open links count.
     drops: Counter[str] = field(default_factory=Counter)
 
     @property

@@ -54,7 +54,7 @@ class Streams:
         spawn: Callable[[Coroutine[Any, Any, None]], asyncio.Task[None] | None],
         supervisor: Path,
     ) -> None:
-        """``supervisor`` is the control socket of this machine's, beside all other sockets."""
+        """``supervisor`` is the local supervisor's socket; its directory has all Unix sockets."""
         self._mesh = mesh
         self._directory = directory
         self._env = env

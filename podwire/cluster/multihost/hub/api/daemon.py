@@ -40,7 +40,7 @@ KEEP_ALIVE_S: Final = 300.0
 
 @dataclass(frozen=True, slots=True)
 class ApiHubConfig:
-    """``server`` has an administrator's token; ``socket``, ``cert`` and ``key`` are paths."""
+    """``server`` has a token of system:masters; ``socket``, ``cert`` and ``key`` are paths."""
 
     server: KubeConfig
     address: tuple[str, int]

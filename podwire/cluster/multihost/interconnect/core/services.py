@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from podwire.cluster.spec.roster import Member, RosterNode
 
     # The ports that nodes have opened for programs on the host, such as NodePorts, by the node's
-    # address.  Each is its protocol, its number, and whether other users are rejected.
+    # address.  Each is a protocol and a port number.
     HostPorts = Mapping[str, Sequence[tuple[str, int]]]
     # TCP MD5 keys, by the address of a node and that of its neighbor.
     Keys = Mapping[str, Mapping[str, str]]
