@@ -38,8 +38,8 @@ WATCH_RING_OLDER: Final = 128
 WATCH_RING_S: Final = 10
 # The same in bytes of stored objects, of which one may have 1.5 MiB.
 WATCH_RING_BYTES: Final = 16 * 1024 * 1024
-# Objects of events stay decoded and encoded for their watchers, which takes ten times the memory of
-# the stored bytes: the newest so many, for one to two times so long.
+# An event that is decoded and encoded for its watchers takes ten times the memory of its stored
+# bytes.  So only the newest WATCH_RING_DECODED stay in that form, for one to two times DECODED_S.
 WATCH_RING_DECODED: Final = 128
 DECODED_S: Final = 1.0
 # After so many events memory is given back to the system, once there are no more.
@@ -66,7 +66,7 @@ PATCH_RETRIES: Final = 5
 
 @value_class
 class UserInfo:
-    """The user of a request; ``extra`` has further facts about him, by their names."""
+    """The user of a request; ``extra`` has further attributes, by name."""
 
     name: str
     groups: tuple[str, ...] = ()
@@ -151,8 +151,9 @@ class Admission(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class ApiServerConfig:
-    """Addresses are text.  ``tls_cert``, ``tls_key``, ``client_ca`` and ``kubelet_ca`` are paths.
+    """The settings of one API server.
 
+    ``tls_cert``, ``tls_key``, ``client_ca`` and ``kubelet_ca`` are paths.
     ``service_cidr`` is one range, or two with a comma; the first is of the primary IP family.
 
     ``advertise_ip`` and ``advertise_port`` are that family's address behind the ``kubernetes``
@@ -177,7 +178,7 @@ class ApiServerConfig:
     # None: it shows no certificate to extension servers.
     front_proxy: FrontProxy | None = None
     etcd_access: EtcdAccess = NO_ACCESS
-    # Etcd runs as the same user: what listens at its address for another one gets no data.
+    # True: etcd runs as the same Unix user, so another user's listener at its address gets no data.
     etcd_is_ours: bool = False
     tokens: Mapping[str, UserInfo] = field(default_factory=dict, repr=False)
     node_port_range: tuple[int, int] = (30000, 32767)
@@ -208,7 +209,7 @@ class ApiServerConfig:
     topology_events: TopologyEvents | None = None
     # The source of MAP_PATH, likewise.
     map_frames: MapFrames | None = None
-    # Returns the journal of users' changes at its first use; without it, that ends with the server.
+    # Opens the journal of users' changes at its first use.  None: the journal is only in memory.
     open_journal: Callable[[], Journal] | None = None
     # Returns warnings about the parts of an object of a kind that the cluster's network ignores.
     not_emulated: Callable[[str, Object], tuple[str, ...]] = lambda kind, obj: ()

@@ -29,6 +29,8 @@ class NodeTimings:
     monitor_grace_s: float = 50.0
     startup_grace_s: float = 60.0
     eviction_rate: float = 0.1
+    # The rate while over two nodes, and at least ``unhealthy_zone_share`` of all, are not ready.
+    # With no more than ``large_cluster_nodes`` nodes, eviction stops instead.
     secondary_eviction_rate: float = 0.01
     large_cluster_nodes: int = 50
     unhealthy_zone_share: float = 0.55

@@ -36,7 +36,7 @@ _MUTATING: Final = ("mutatingadmissionpolicies", "mutatingadmissionpolicybinding
 
 
 class ConfigurationError(Exception):
-    """A policy that has no such parameters, or a binding that finds none."""
+    """A policy's ``paramKind`` does not exist, or a binding cannot find its parameters."""
 
     def __init__(self, text: str, *, is_binding: bool = True) -> None:
         super().__init__(f"failed to configure {'binding' if is_binding else 'policy'}: {text}")
@@ -44,7 +44,7 @@ class ConfigurationError(Exception):
 
 
 class _Bound(NamedTuple):
-    """A policy that is meant for a request, in the version that it names, and why."""
+    """A policy and a binding that match a request, and the API version that the policy names."""
 
     policy: Object
     binding: Object
@@ -52,18 +52,18 @@ class _Bound(NamedTuple):
 
 
 class Policies:
-    """Those of both kinds."""
+    """Applies ValidatingAdmissionPolicies and MutatingAdmissionPolicies."""
 
     def __init__(
         self, stored: Callable[[str], list[Object]], registry: Registry, context: AdmissionContext
     ) -> None:
-        """``stored`` has all objects of a directory."""
+        """``stored`` returns all objects of a storage directory."""
         self._stored = stored
         self._registry = registry
         self._context = context
 
     def _bound(self, directories: tuple[str, str], request: AdmissionRequest) -> Iterator[_Bound]:
-        """By the names of policies, then of their bindings."""
+        """Yield the policies that match a request, sorted by policy name and binding name."""
         policies = {name_of(each): each for each in self._stored(directories[0])}
         versions = self._context.versions(request)
         by_name = sorted(
@@ -133,14 +133,14 @@ class Policies:
             )
         return found
 
-    # Policies that judge
+    # Validating policies
 
     def may_deny(self, request: AdmissionRequest) -> bool:
         """Return whether a policy validates the request, without running an expression."""
         return any(self._bound(_VALIDATING, request))
 
     def validate(self, request: AdmissionRequest) -> None:
-        """StatusError if a policy refuses the request."""
+        """Raise StatusError if a policy denies the request."""
         denied: list[StatusError] = []
         for policy, binding, version in self._bound(_VALIDATING, request):
             found: list[Denial] = []
@@ -150,7 +150,7 @@ class Policies:
                     names = {**self._context.names(request, version, ""), "params": parameters}
                     found += refusals(policy, names)
             except ConfigurationError as error:
-                # Whatever the binding does about what a policy finds.
+                # This denies the request regardless of the binding's validationActions.
                 if dig(policy, "spec", "failurePolicy") != "Ignore":
                     by = name_of(binding) if error.is_binding else ""
                     denied.append(denied_error(request, name_of(policy), by, Denial(str(error))))
@@ -166,7 +166,7 @@ class Policies:
         if denied:
             raise denied[0]
 
-    # Policies that change objects
+    # Mutating policies
 
     def may_change(self, request: AdmissionRequest) -> bool:
         """Return whether a policy may change the object, without running an expression."""
@@ -195,7 +195,7 @@ class Policies:
             if dig(policy, "spec", "failurePolicy") != "Ignore":
                 failures += found
         if request.obj is not first:
-            # Upstream asks again also who has made the last change.
+            # Upstream also reinvokes the policy that made the last change.
             round_.note_change()
         round_.end(request.obj)
         if failures:
@@ -253,7 +253,7 @@ def _place(obj: Object) -> tuple[str, str]:
 
 
 def _failed(request: AdmissionRequest, failures: list[tuple[str, str]]) -> StatusError:
-    """The first failure is the answer, all are its causes."""
+    """Return an error with the first failure as its message, and all failures as its causes."""
     resource, (reason, text) = request.resource, failures[0]
     error = forbidden(resource.plural, resource.group, request.name, text)
     causes = [{"message": each} for _, each in failures]

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.proxy.nodeproxy import NodeProxy
     from podwire.emulator.kube.apimachinery.objects import Object
 
-# As whom the API server asks for itself.
+# The user of the API server's own requests, such as those for discovery.
 AGGREGATOR: Final = UserInfo("system:kube-aggregator", ("system:masters",))
 # For discovery, as upstream's aggregatedDiscoveryTimeout; others may take as long as they want.
 DISCOVERY_TIMEOUT_S: Final = 5.0
@@ -41,7 +41,7 @@ DISCOVERY_TIMEOUT_S: Final = 5.0
 CONNECT_TIMEOUT_S: Final = 30.0
 # Of a document that is kept here; Kubernetes' own OpenAPI document has 4 MB.
 MAX_DOCUMENT_BYTES: Final = 16 * 1024 * 1024
-# Of the beginning of an answer to an upgrade, and of the text of a refused one.
+# The most that is relayed of the body of a response that rejects an upgrade.
 MAX_HEAD_BYTES: Final = 64 * 1024
 FAILURES: Final = (aiohttp.ClientError, ssl.SSLError, OSError, ValueError, PodwireError)
 
@@ -92,7 +92,7 @@ class Extensions:
         return trusting(bundle, self._identity, checks=checks)
 
     async def document(self, spec: Object, path: str, accept: str = "application/json") -> bytes:
-        """What the server of an APIService says at a path; RefusedError, or one of FAILURES."""
+        """GET a path from an APIService's server; raises BadStatusError or one of FAILURES."""
         headers = [("Accept", accept), *user_headers(AGGREGATOR)]
         async with (
             asyncio.timeout(DISCOVERY_TIMEOUT_S),

@@ -42,7 +42,7 @@ def _missing(served: Iterable[str], stored: Mapping[str, Entry]) -> Iterator[str
 
 
 def _leftovers(served: set[str], stored: Mapping[str, Entry]) -> Iterator[str]:
-    """Those that this server has made for custom resources that are gone."""
+    """Yield the APIServices that this server created for custom resources that are gone."""
     for name, entry in stored.items():
         is_ours = dig(entry.obj, "metadata", "labels", MANAGED) == "true"
         if is_ours and name not in served and not dig(entry.obj, "spec", "service"):
@@ -66,7 +66,7 @@ async def register(objects: Objects, registry: Registry) -> None:
         return
     for obj in new:
         prepare_create(APISERVICE, obj, namespace="", now=objects.now(), rng=objects.rng)
-    # With one write, as each of them would take as long as all.
+    # One transaction for all APIServices takes as long as the write of a single one.
     written = await objects.store.create_all(
         [(object_key(APISERVICE.directory, "", name_of(obj)), dump_json(obj)) for obj in new]
     )

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 async def serve_batch(
     request: Request, handle: Callable[[Request], Awaitable[web.StreamResponse]]
 ) -> web.StreamResponse:
-    """StatusError if it is no batch; then none of its requests is done."""
+    """Run a batch's requests concurrently; a malformed batch raises StatusError and runs none."""
     if request.method != "POST":
         raise errors.method_not_allowed()
     if (media := bodies.media_type(request)) != BATCH_TYPE:
@@ -36,7 +36,7 @@ async def serve_batch(
         headers = CIMultiDict(request.headers)
         headers.update({"Content-Type": media, "Accept": JSON})
         requests.append(Request.in_memory(method, path, None, data, headers))
-        # As the handler sees it, which is not as it was written.
+        # Check the path that the handler will see, which can differ from the client's text.
         if not BATCHED.fullmatch(f"{method} {requests[-1].path}"):
             raise errors.bad_request(f"{method} {path} is not allowed in a batch")
     results = []

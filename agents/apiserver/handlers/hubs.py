@@ -105,6 +105,7 @@ class _Session:
         self._outbox: list[tuple[object, ...]] = []
         # Bytes of replies and loads that may still be in the send buffer; they are no backlog.
         self._requested_bytes = 0
+        # Whether the outbox has a reply, so that its next frame counts as requested.
         self._has_requested = False
         # Heartbeats come on top of the hub's requests.
         self._slots = asyncio.Semaphore(2 * MAX_CALLS)

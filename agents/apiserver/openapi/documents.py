@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from podwire.agents.apiserver.registry.crds import Definitions
     from podwire.emulator.kube.apimachinery.resources import Registry
 
-# The name asked for has an @, which Go's MIME parser refuses in an answer (kube-openapi mimePb).
+# Clients request a type with an @, which Go's MIME parser rejects in a response (kube-openapi).
 V2_PROTOBUF: Final = "application/com.github.proto-openapi.spec.v2.v1.0+protobuf"
 # The expiry kubectl caches a hashed document by: one year.
 _FOREVER: Final = "public, immutable, max-age=31536000"

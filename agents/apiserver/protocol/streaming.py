@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
     Write = Callable[[bytes], Awaitable[None]]
 
-# Its value means nothing; who sets it adds SameSite=Strict.
+# The dashboard sets it with SameSite=Strict for ``reject_foreign_origin``; its value is ignored.
 SAME_SITE_COOKIE: Final = "podwire-dashboard"
 # The dashboard offers this WebSocket subprotocol together with the token of ``podwire ui``.
 SUBPROTOCOL: Final = "podwire"

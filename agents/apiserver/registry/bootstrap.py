@@ -37,7 +37,7 @@ _LABELS: Final = {"component": "apiserver", "provider": "kubernetes"}
 
 
 class _Wanted(NamedTuple):
-    """An object that must exist; its fields ``own`` are always as they are here."""
+    """An object that must exist; the top-level fields named in ``own`` are reset to ``obj``'s."""
 
     resource: ResourceType
     namespace: str
@@ -56,7 +56,7 @@ async def run(
     trust: Object | None = None,
     others: Iterable[tuple[ResourceType, Mapping[str, Any]]] = (),
 ) -> None:
-    """Create missing objects, correct the endpoints and finish deletions; may be repeated.
+    """Create missing objects, and correct the endpoints and ``trust``; may be repeated.
 
     ``services`` is the kind with the cluster's IP families.  ``trust`` is the ConfigMap for
     extension servers.  The ``others`` are only for a new cluster: controllers care for them.
@@ -112,7 +112,7 @@ def api_endpoints(ip: str, port_number: int) -> list[_Wanted]:
 
 
 async def _write_together(objects: Objects, wanted: Iterable[_Wanted]) -> None:
-    """Create all with one write, as each of them would take as long; nothing if one exists."""
+    """Create the objects in one transaction, which is faster; none of them if one exists."""
     items = []
     for resource, namespace, obj, _ in wanted:
         new = copy_json(obj)

@@ -22,12 +22,12 @@ if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import ResourceType
 
-# Kinds whose objects may come to use more by a change; of the others only new ones are judged.
+# Kinds whose usage can grow in an update; other kinds are checked only on creation.
 _CHANGING = ("persistentvolumeclaims", "services")
 
 
 def _requested_name(obj: Object) -> str:
-    """Upstream's admission comes before names are generated."""
+    """Return the name for an error message; upstream's admission precedes name generation."""
     name, base = name_of(obj), str(obj["metadata"].get("generateName") or "")
     return base if base and name.startswith(base) else name
 
@@ -47,7 +47,7 @@ class NamespaceLimits:
         return [entry.obj for key, entry in entries if key.startswith(start)]
 
     def _rules(self, resource: ResourceType, namespace: str) -> list[Object]:
-        """Omit the invalid ones that a release before 0.2.0 has stored."""
+        """Return a namespace's valid quotas or LimitRanges; before 0.2.0, any could be stored."""
         found = self._stored(resource, namespace)
         return [obj for obj in found if not resource.strategy.validate(obj)]
 

@@ -62,7 +62,8 @@ class Entry:
     def body(self, form: str, convert: Callable[[Object], Object] | None) -> bytes:
         """JSON of the members after kind and apiVersion, without braces.
 
-        Without ``convert`` it is as stored, and mostly need not be decoded for that.
+        ``form`` is the key under which the result is cached.  Without ``convert`` the result is as
+        stored, and mostly needs no decoding.
         """
         if self._bodies is None:
             self._bodies = {}
@@ -113,6 +114,7 @@ class Event:
         self.before = before
         self.after = after
         self.revision = revision
+        # ``last`` is the new state, or for a deletion the final state at the deletion's revision.
         if after is not None:
             self.last = after
         else:

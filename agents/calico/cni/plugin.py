@@ -97,7 +97,8 @@ class CalicoCni:
     whether felix has programmed the kernel: before that, network policies would not apply to new
     pods.  ``families`` are the cluster's IP versions.  ``read_input`` returns the configuration
     that the runtime passes, and the path of its file; None selects the default.  Unless it
-    ``installs``, that file is missing until ``install``.
+    ``installs``, that file is missing until ``install``.  A node that ``is_separate`` can boot with
+    other IP families than before, so it updates the file unless the user has edited it.
     """
 
     plugin_type = "calico"
@@ -320,7 +321,7 @@ class CalicoCni:
         await self._delete_endpoint(container_id, record)
         pod_links.disconnect(self._kernel, record.netns, IFNAME)
         async with self._ipam_lock():
-            # The second is the handle of versions before 3.0.
+            # The second handle is that of Calico before v3.0.
             for handle in (
                 handle_id(record.network, container_id),
                 f"{record.namespace}.{record.pod}",

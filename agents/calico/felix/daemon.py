@@ -79,7 +79,7 @@ async def run_felix(
 ) -> None:
     """Run until cancelled; ready when the kernel is programmed for the first time.
 
-    ``mirror`` is a shared one that covers ``reading.PREFIXES`` and that the caller runs.
+    ``mirror`` is a shared one that covers ``state_reader.PREFIXES`` and that the caller runs.
     """
     await _Felix(config, env, kernel.root, datastore, mirror).run()
 
@@ -119,10 +119,11 @@ class _Felix:
         self._nodes = 1
         # The state that the kernel was last programmed with, None if that was incomplete.
         self._applied: State | None = None
-        # This node in it, and whether the kernel has later changes of other nodes.
+        # This node in the state that was read last.
         self._me: NodeInfo | None = None
+        # Whether the kernel has changes of other nodes that are newer than ``_applied``.
         self._is_ahead = False
-        # More than other nodes, their workloads and blocks may have changed since.
+        # Whether the state must be read again; other nodes' changes are applied without that.
         self._is_stale = True
         self._mirror.subscribe(PREFIXES, self._resources_changed)
 

@@ -62,6 +62,7 @@ if TYPE_CHECKING:
 # no-export, no-advertise and no-export-subconfed (RFC 1997) keep a route at the first router.
 _CONFINING: Final = {(65535, 65281), (65535, 65282), (65535, 65283)}
 _KIND: Final = "not-announced"
+# The best result of ``_progress``: clients learn the address.
 _LEARNED: Final = 2
 _LIST: Final = ("kubectl", "get", "l2advertisements,bgpadvertisements", "-A", "-o", "yaml")
 # A remedy has commands for so many clients.

@@ -1,7 +1,8 @@
 """Rate-limits the reconciles of objects whose many dependents change in quick succession.
 
 A reconcile examines all pods of a workload or Service, and writes their aggregate state.  In a
-rollout of 1,000 pods that would happen for nearly every pod.
+rollout of 1,000 pods that would happen for nearly every pod.  So an object *rests* after each
+reconcile, for a time that grows with the number of its dependents (``others``).
 """
 
 from __future__ import annotations
@@ -12,12 +13,12 @@ from typing import TYPE_CHECKING, Final
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-# An object with up to so many others is reconciled immediately.
+# An object with up to this many dependents is reconciled immediately.
 FEW: Final = 20
-# The rest for each of the others: many times what it takes to look at one, as what is written then
+# The rest per dependent.  It is many times the cost of examining one, because the resulting write
 # goes to every node.
 REST_EACH_S: Final = 0.001
-# It is at least so many times as long as the reconcile took, which shows how busy the machine is.
+# A rest is at least this multiple of the reconcile's duration, which reflects the host's load.
 REST_FACTOR: Final = 4.0
 # Upstream's controllers wait longer, as clients may send 20 to 50 requests a second.
 MAX_REST_S: Final = 2.0
@@ -27,17 +28,17 @@ class Pace:
     """Computes how long an object must wait; the first change after an idle period has no delay."""
 
     def __init__(self, now: Callable[[], float], each_s: float = REST_EACH_S) -> None:
-        """``now`` gives seconds; ``each_s`` is the rest for each of the others."""
+        """``now`` gives seconds; ``each_s`` is the rest per dependent."""
         self._now = now
         self._each_s = each_s
-        # Until when each object rests, and until when if nothing more is expected.
+        # By key: the end of the full rest, and of the shorter rest of a settled object.
         self._until: dict[str, tuple[float, float]] = {}
 
     def wait_s(self, key: str, is_settled: Callable[[], bool] = lambda: False) -> float | None:
         """Seconds until the object may be reconciled again, None for now.
 
-        One that ``is_settled`` rests only as long as the machine needs, because it has no next
-        change to wait for: its others are all as they are to be, or only it can change them.
+        An object that ``is_settled`` rests only as long as the host's load requires.  It has no
+        further change to wait for: its dependents are up to date, or only it can change them.
         """
         until = self._until.get(key)
         if until is None:
@@ -53,7 +54,7 @@ class Pace:
 
     @contextlib.contextmanager
     def resting_after(self, key: str, others: int) -> Iterator[None]:
-        """Reconcile an object that has so many others; its rest follows."""
+        """Time the reconcile of an object with ``others`` dependents, and then start its rest."""
         began = self._now()
         try:
             yield

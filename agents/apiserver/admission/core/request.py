@@ -19,10 +19,10 @@ GROUP: Final = "admissionregistration.k8s.io"
 
 
 class AdmissionRequest(NamedTuple):
-    """``obj`` and ``old`` are as their client sees them; one is None for CREATE or DELETE.
+    """A request that webhooks and policies may modify or reject.
 
-    ``kind`` and ``version`` are those of ``obj``, which for a subresource is not always the kind of
-    ``resource``.
+    ``obj`` and ``old`` are as the client sees them; ``old`` is None for CREATE, and ``obj`` for
+    DELETE.  For a subresource, their kind is not always that of ``resource``.
     """
 
     operation: str
@@ -36,12 +36,12 @@ class AdmissionRequest(NamedTuple):
 
     @property
     def shown(self) -> Object:
-        """The object that there is, or was."""
+        """The new object, or else the old one."""
         return self.obj or self.old or {}
 
     @property
     def is_exempt(self) -> bool:
-        """Webhooks and policies cannot prevent changes to them."""
+        """Whether the request is for webhooks or policies, which cannot block their own repair."""
         return self.resource.group == GROUP
 
 
@@ -49,7 +49,7 @@ class AdmissionContext(Protocol):
     """What webhooks and policies need to know in addition to a request."""
 
     def versions(self, request: AdmissionRequest) -> list[str]:
-        """In which the resource is served."""
+        """Return the API versions in which the resource is served."""
 
     def namespace(self, request: AdmissionRequest) -> Object | None:
         """The object's namespace, None if it is in none."""
@@ -60,13 +60,13 @@ class AdmissionContext(Protocol):
         """The object in another version of its resource."""
 
     def restored(self, request: AdmissionRequest, obj: Object, version: str) -> Object:
-        """The opposite."""
+        """Undo ``converted``."""
 
     def types(self, request: AdmissionRequest, obj: Object) -> tuple[ResourceType, Types]:
         """The resource in the object's version, and its types."""
 
     def names(self, request: AdmissionRequest, version: str, uid: str) -> Object:
-        """The variables of expressions."""
+        """Return the variables that CEL expressions can use."""
 
 
 def _rule_fits(rule: Object, request: AdmissionRequest, version: str) -> bool:
@@ -116,7 +116,7 @@ def _selects(selector: Object | None, labels: Any) -> bool:
 
 
 def selectors_fit(section: Object, request: AdmissionRequest, namespace: Object | None) -> bool:
-    """``namespaceSelector`` and ``objectSelector``; ``namespace`` is the object's."""
+    """Match the ``objectSelector``, and the ``namespaceSelector`` against ``namespace``."""
     is_namespace = request.resource.plural == "namespaces" and not request.resource.group
     if is_namespace:
         namespace = request.shown

@@ -48,6 +48,7 @@ class Entry(NamedTuple):
     version: str
     # The names of the fields that an update has changed.
     fields: str
+    # See ``ObjectChange`` for these two.
     is_partial: bool
     is_replaced: bool
     before: bytes

@@ -188,7 +188,7 @@ class UpdateReceiver:
             self._reach(Afi.IPV4, known, known.attrs.next_hop, nlri, now, NEXT_HOP in known.seen)
 
     def _resolved(self, channel: Channel, next_hop: bytes) -> HostEntry:
-        """BIRD's ``gateway direct`` prefers the global address, ``recursive`` the link-local."""
+        """Return the entry of a next hop; a link-local one is scoped to the neighbor's link."""
         if len(next_hop) == 4 or not self._link:
             return channel.resolver.entry(next_hop)
         address = next_hop[:16]

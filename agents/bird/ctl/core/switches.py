@@ -21,6 +21,7 @@ if TYPE_CHECKING:
 class Switches:
     """Protocols other than BGP that were enabled or disabled by hand, by name."""
 
+    # True for a disabled protocol, False for an enabled one.
     off: dict[str, bool] = field(default_factory=dict)
 
     def apply(self, config: SpeakerConfig) -> SpeakerConfig:

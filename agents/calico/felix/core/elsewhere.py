@@ -28,7 +28,7 @@ class Selection(NamedTuple):
     port: str = ""
 
     def members(self, endpoint: Endpoint, labels: Mapping[str, str]) -> list[str]:
-        """Those of one endpoint, as ``ipset list`` prints them."""
+        """Return the members that an endpoint adds, as ``ipset list`` prints them."""
         if not self.selector.matches(labels):
             return []
         addresses = [format_ip(ip) for ip in endpoint.addresses]
@@ -44,7 +44,7 @@ class Selection(NamedTuple):
 
 class _Set(NamedTuple):
     selection: Selection
-    # An address has two endpoints for a moment when it is given out again.
+    # The number of endpoints by member: a reassigned address briefly has two.
     holders: Counter[str]
 
 
@@ -54,7 +54,7 @@ def _by_label(selections: Iterable[tuple[str, Selection]]) -> SelectorsByLabel[s
 
 
 class Elsewhere:
-    """Keeps their members for the sets that this node's rules use."""
+    """Tracks the members that other nodes' workloads add to the IP sets of this node's rules."""
 
     def __init__(self) -> None:
         self._endpoints: dict[str, Endpoint] = {}
@@ -114,7 +114,7 @@ class Elsewhere:
                 holders.update(selection.members(endpoint, labels))
 
     def members(self, name: str) -> Collection[str]:
-        """Those of a set; none if it selects no endpoints."""
+        """Return the members of a set; none if it selects no endpoints."""
         return self._sets[name].holders if name in self._sets else ()
 
     def _labels_of(self, endpoint: Endpoint) -> dict[str, str]:

@@ -148,7 +148,7 @@ class StateReader:
         return has_changes
 
     def _is_for_others(self, old: _Parsed, new: _Parsed) -> bool:
-        """Hand over the change of another node; False if there is more to it, or it is none."""
+        """Pass another node's change to ``others``; return whether that handles all of it."""
         node = new.record or old.record
         if self._others is None or type(node) is not NodeInfo or node.name == self._node:
             return False
@@ -156,7 +156,7 @@ class StateReader:
         return old.rejected == new.rejected
 
     def _hand_over(self, elsewhere: Elsewhere, key: str, old: _Parsed, new: _Parsed) -> _Parsed:
-        """Returns what is left for the State."""
+        """Pass profile labels and remote endpoints to ``elsewhere``; return the State's part."""
         if type(new.record) is Profile:
             elsewhere.label(new.record.name, new.record.labels)
         elif type(old.record) is Profile:
@@ -166,7 +166,7 @@ class StateReader:
         return _Parsed(None, new.rejected) if is_far else new
 
     def note_blocks(self, items: Mapping[str, KVPair], changed: Iterable[str]) -> bool:
-        """The same for blocks; most of their changes are addresses of their own node."""
+        """Parse the blocks that changed; return whether the State must be read again."""
         has_changes = False
         for key in changed:
             _, known = self._blocks.pop(key, (0, _NOTHING))

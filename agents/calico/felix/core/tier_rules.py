@@ -1,7 +1,7 @@
 """The rules of an endpoint's chain that evaluate its policies, tier by tier; pure.
 
 Source: felix/rules/endpoints.go.  An endpoint whose policies are all in the default tier has the
-comments of the releases before tiers.
+rule comments that Calico wrote before it had tiers.
 """
 
 from __future__ import annotations

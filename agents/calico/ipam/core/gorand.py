@@ -1,6 +1,9 @@
 """Go's math/rand: the additive lagged Fibonacci source and big.Int.Rand (pure).
 
-Theory of operation.  The source is x[k] = x[k-607] + x[k-273] mod 2**64.  ``Seed`` fills its 607
+Calico picks the first block that a host tries with this generator, seeded from the host's name.
+Reproducing it makes a node try the same block as in a real cluster (``order.py``).
+
+The source is x[k] = x[k-607] + x[k-273] mod 2**64.  ``Seed`` fills its 607
 words from a small generator (x' = 48271 x mod 2**31-1) and XORs each with a constant: the state of
 the same recurrence, filled in the same way from seed 1, after 7.8e12 steps.  That state is linear
 in the first 607 values: its coefficients are X**7.8e12 mod X**607 - X**334 - 1 over Z/2**64, which

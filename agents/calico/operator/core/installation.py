@@ -123,7 +123,7 @@ def _check_ranges(installation: Object, cidrs: Sequence[Prefix], ranges: Sequenc
 
 
 def _complete_pool(pool: Object, version: int, *, has_bgp: bool) -> None:
-    """The API server validates the fields that the IPPool has too."""
+    """Fill in a pool's defaults, and validate the fields that an IPPool does not have."""
     encapsulation = pool.setdefault("encapsulation", "IPIP" if version == 4 else "None")
     pool.setdefault("natOutgoing", "Enabled" if version == 4 else "Disabled")
     pool.setdefault("blockSize", DEFAULT_BLOCK_SIZE[version])

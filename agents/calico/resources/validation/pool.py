@@ -33,7 +33,7 @@ _LINK_LOCAL: Final = {
 
 
 def default_pool_spec(spec: dict[str, Any]) -> None:
-    """Fill in defaults; pools stored by older clients lack some fields."""
+    """Fill in defaults, in place; a stored pool may lack them too."""
     if not spec.get("blockSize"):
         version = 6 if ":" in str(spec.get("cidr", "")) else 4
         spec["blockSize"] = DEFAULT_BLOCK_SIZE[version]

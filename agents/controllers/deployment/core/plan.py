@@ -60,6 +60,7 @@ MAX_HISTORY_BYTES = 2000
 class _View(NamedTuple):
     deployment: Object
     new: Object | None
+    """The ReplicaSet with the current template; None until it is created."""
     old: tuple[Object, ...]
     """Oldest first."""
     hash_style: HashStyle

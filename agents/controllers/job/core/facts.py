@@ -30,7 +30,7 @@ class Facts:
     def __init__(
         self, job: Object, pods: Sequence[Object], now: float, released: Container[str]
     ) -> None:
-        """``released`` are uids of pods without their finalizers, though they still show it."""
+        """``released`` are uids of pods whose finalizer is gone, though the cache still has it."""
         self.job, self.spec, self.now = job, job["spec"], now
         self.known: Object = job.get("status") or {}
         self.suspended = bool(self.spec.get("suspend"))
@@ -41,7 +41,7 @@ class Facts:
         self.pods = pods
         self.active = [pod for pod in pods if is_active(pod)]
         self.terminating = sum(is_deleting(pod) and not is_finished(pod) for pod in pods)
-        # Stored by a release before 0.2.0, or just adopted.
+        # Pods that still need the finalizer: just adopted, or stored by a release before 0.2.0.
         self.untracked = [
             pod
             for pod in pods
