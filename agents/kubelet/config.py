@@ -67,7 +67,7 @@ class KubeletConfig:
     tools: Tools = MODERN.tools
     # Loads the parsers of the cluster's control protocols, for tcpdump.
     message_parsers: Callable[[], tuple[MessageParser, ...]] = tuple
-    # If it is not the Node's name.
+    # The machine's hostname, if it is not the Node's name.
     host_name: str = ""
     cluster_dns: str = ""
     cluster_domain: str = "cluster.local"
@@ -89,7 +89,7 @@ class KubeletConfig:
     # Returns the network in which the API server's connections to pods start; called once, for the
     # first one.  Without it, they start in the node's kernel.
     api_server_network: Callable[[], Dialer] | None = None
-    # More annotations of the Node, kept up to date; empty ones are removed.  Asked every second.
+    # Returns more annotations of the Node, polled every 10 seconds; empty ones are removed.
     annotations: Callable[[], Mapping[str, str]] = dict
 
     # Gets the ports of the node, as ("tcp" or "udp", port), that running pods have.

@@ -57,12 +57,12 @@ async def _exec(command: list[str], container: Container, output: Buffer) -> str
 
 
 async def _http(request: HttpGet, node: StackNetwork, version: str) -> str:
-    """Any answer will do, whatever its status."""
+    """Send the request; return the reason for a failure, or "" for a response of any status."""
     try:
         try:
             await request.send(node, "kube-lifecycle", version)
         except ssl.SSLError:
-            # A server without TLS gets the request as it understands it.
+            # The server may not speak TLS, so retry over plain HTTP.
             await request._replace(scheme="http").send(node, "kube-lifecycle", version)
     except EmptyReplyError, BadReplyError, ShortBodyError:
         return f'Get "{request.url}": EOF'

@@ -248,7 +248,7 @@ def _is_continuation(line: bytes) -> bool:
 
 
 def last_line(log: ContainerLog) -> tuple[str, float]:
-    """Return the last line and its Unix time; the frames of a stack trace come second."""
+    """Return the last line and its Unix time, skipping a stack trace's frames if possible."""
     try:
         with io.FileIO(log.path) as file:
             start = file.seek(max(0, file.seek(0, os.SEEK_END) - MAX_TAIL_BYTES))

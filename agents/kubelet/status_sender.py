@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from podwire.agents.kubelet.node_runtime import NodeRuntime
 
 API_RETRY_S: Final = 0.5
-# An API server that answers sooner has nothing to be spared.
+# The API server counts as busy if a status write takes longer than this.
 BUSY_S: Final = 0.02
-# A pod starts within so many answers of the API server, if its images are there.
+# A pod whose images are present starts within this many round trips to the API server.
 HOLD_FACTOR: Final = 4.0
 MAX_HOLD_S: Final = 5.0
 # The least time between two restorations of an overwritten status.  The other client may overwrite
@@ -30,11 +30,11 @@ RESTORE_INTERVAL_S: Final = 1.0
 
 
 class FirstStatuses:
-    """Lets the pods of a node take turns to send the status that precedes their start.
+    """Spares a busy API server the status that each pod of a node sends before it starts.
 
-    Where the API server responds promptly, each does.  Of a busy one, a pod waits for those before
-    it and for a few round trips, and most have started by then: their first write says that they
-    run.  Upstream's status manager, too, sends one status at a time, the newest of each pod.
+    Pods send that status one at a time.  If the server is busy, a pod also waits for a few round
+    trips.  Most pods have started by then, so their first write already reports them as running.
+    Upstream's status manager, too, sends one status at a time, the newest of each pod.
     """
 
     def __init__(self) -> None:
@@ -43,7 +43,7 @@ class FirstStatuses:
         """How long the API server took to answer the node's last status."""
 
     async def wait(self, started: asyncio.Event) -> bool:
-        """Take the turn; False without it, if ``started`` is set while the API server is busy."""
+        """Acquire ``turn``; return False without it if ``started`` is set during a long wait."""
         if not await self._take(started):
             return False
         if self.answer_s <= BUSY_S:

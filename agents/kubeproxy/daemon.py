@@ -79,9 +79,9 @@ class NodeKernel(Protocol):
 
 
 def make_proxier(namespace: NodeNamespace, node: NodeConfig) -> Proxier:
-    """What updates a node's rules in its mode."""
+    """Return the proxier for the node's mode."""
     if node.mode == "nftables":
-        # Few clusters have it.
+        # Imported here, because few clusters use this mode.
         from podwire.agents.kubeproxy.nftables import NftablesProxier
 
         return NftablesProxier(namespace, node)
@@ -321,9 +321,9 @@ class _KubeProxy:
         self._env.log.error("Failed to write the rules: %s", error)
 
     async def _next_change(self, rest: Rest) -> tuple[bool, bool]:
-        """Return when there is a change and the rest is over, or after a long time.
+        """Wait for a change and the end of the pause, or until a periodic resync is needed.
 
-        The first answer is whether it was the time, the second whether the change had to wait.
+        Returns whether it is a resync, and whether the change arrived during the pause.
         """
         clock = self._env.clock
         began = clock.monotonic()

@@ -60,7 +60,7 @@ def first_rules(node: NodeConfig) -> Sequence[str]:
 
 
 def _source(one: EndpointChain) -> ChainSource:
-    """All endpoints of a protocol have the same two rules, but for addresses and names."""
+    """Return an endpoint's lazy chain; those of a protocol differ only in addresses and names."""
     return ChainSource(one.protocol, one.write)
 
 

@@ -1,7 +1,7 @@
 """Assembles a node, for a process and for virtual time alike.
 
 A node is an emulated kernel, its ``Uplink``, its ``Services`` and the servers through which users
-operate it: the control channel (``handlers.py``) and sshd.
+operate it: the control channel (``control/handlers.py``) and sshd.
 """
 
 from __future__ import annotations

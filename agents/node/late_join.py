@@ -21,7 +21,7 @@ LONGEST_S: Final = 15.0
 
 
 async def until_others_are_used(config: KubeConfig, network: ServerNetwork) -> None:
-    """Return when all pods of cluster DNS have a node."""
+    """Wait until all pods of cluster DNS are scheduled, for at most ``LONGEST_S``."""
     try:
         async with asyncio.timeout(LONGEST_S), RestClient(config, network=network) as client:
             while True:

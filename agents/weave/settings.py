@@ -78,7 +78,7 @@ class WeaveNetworkSettings(Network):
         return {"joining": self.joining}
 
     def check_graph(self, graph: Graph) -> None:
-        """See ``NetworkSettings``."""
+        """See ``Network``."""
         if unreachable := graph.unreachable_from(first := graph.name_of(0)):
             raise UsageError(
                 "topology: Weave's nodes must agree on their addresses, but there is no path "

@@ -27,8 +27,8 @@ if TYPE_CHECKING:
     from podwire.emulator.base.eras import FlannelBehavior
 
 _KEY: Final = re.compile(r"(\d+\.\d+\.\d+\.\d+)-(\d+)(?:&([a-f\d:]+)-(\d+))?")
-# What flannel itself writes.  Each node reads that of each other one, and as JSON it takes five
-# times as long.
+# Fast paths for the values that flannel itself writes.  Each node parses the lease of every other
+# node, and the JSON parser takes five times as long.
 _USUAL_DATA: Final = re.compile(
     r'\{"VNI":([1-9][0-9]{0,7}),"VtepMAC":"((?:[0-9a-f]{2}:){5}[0-9a-f]{2})"\}'
 )

@@ -40,7 +40,7 @@ class Choice(NamedTuple):
 def choose(
     options: IfaceOptions, ns: NetNs, log: Callable[[str], None], version: int = 4
 ) -> Choice:
-    """Apply the options to a node's interfaces; raises UsageError with flanneld's last words.
+    """Apply the options to a node's interfaces; raises UsageError with flanneld's fatal error.
 
     Without options, the default route of the IP ``version`` decides.
     """

@@ -465,14 +465,14 @@ class Membership:
                 self._router.member_changed(change, sender, now)
 
     def _follow_changes(self, now: float) -> None:
-        """Let the routing react; this is the last step for every input."""
+        """Pass the table's changes to the router and run its due timers, after every input."""
         self._take_changes(now)
         while self._router is not None and self._router.get_timer() <= now:
             self._router.handle_timer(now)
             self._take_changes(now)
 
     def _put_off_gossip(self, now: float) -> None:
-        """Retransmit later what was sent to all: they are still processing it."""
+        """Delay the gossip of updates that all members were sent and are still processing."""
         if self._settings.extensions and self._updates and not self._updates.is_urgent:
             wait_s = self._settings.gossip_interval_s * (1 + self._rng.random())
             self._gossip_at = max(self._gossip_at, now + wait_s)
@@ -521,7 +521,7 @@ class Membership:
     # -- streams -----------------------------------------------------------------------------------
 
     def accept_stream(self, ip: int, port: int) -> Exchange:
-        """Another member has opened a connection."""
+        """Serve a connection that another member has opened."""
 
         def respond(message: StreamMessage, now: float) -> StreamMessage | None:
             now = self._own_time(now)
@@ -586,7 +586,7 @@ class Membership:
         return b""
 
     def ping_acked(self, name: str, round_trip_s: float, payload: bytes) -> None:
-        """A member acknowledged a ping directly."""
+        """Handle a member's direct ack of a ping, with the application's ``payload``."""
 
     def _take_user_message(self, payload: bytes, now: float) -> None:
         """Handle a user message, which belongs to the application, such as serf."""

@@ -45,13 +45,14 @@ class MessageType(enum.IntEnum):
 class Ping(NamedTuple):
     """Asks ``node`` for an Ack, to be sent to ``source_ip`` and ``source_port``.
 
-    memberlist ignores the other fields.  ``requester`` is the member that gets no answer itself, if
-    the ping is for one.  A link test is no probe, and its ack carries nothing.  With ``via``, the
-    ping has come through the tunnel of an IP ``family`` to that member, and its ack returns the
-    same way.  With a ``family`` but no ``via``, it asks for a test of the tunnel to ``requester``.
-    ``digest`` summarizes the sender's link-state graph.  With ``via``, a ``requester`` is the
-    sender, which hears nothing from ``node``.
-    A ping in a tunnel that ``is_full_sized`` has been padded, and asks for the same for its ack.
+    The fields from ``requester`` on are Podwire's, and memberlist ignores them.  A link test is no
+    probe, and its ack has no payload.  With ``via``, the ping has come through the tunnel of an IP
+    ``family`` to that member, and its ack returns the same way, padded if it ``is_full_sized``.
+    ``digest`` summarizes the sender's link-state graph.  ``requester`` has three meanings:
+
+    - with ``via``: the sender, which hears nothing from ``node`` (see ``links.witness``);
+    - with only ``family``: the node to which the receiver should test its tunnel;
+    - otherwise: the member whose IndirectPing has caused this ping.
     """
 
     seq: int

@@ -46,11 +46,11 @@ class Directory:
         return emulated in self._real
 
     def emulated(self, real: int) -> int | None:
-        """None for an address that is no node's."""
+        """Return the emulated address of the node at a real address, or None."""
         return self._emulated.get(real)
 
     def real(self, emulated: int) -> int:
-        """The same address if it is no node's."""
+        """Return a node's real address; any other address is returned unchanged."""
         return self._real.get(emulated, emulated)
 
 

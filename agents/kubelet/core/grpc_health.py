@@ -32,7 +32,7 @@ class HealthResponse(NamedTuple):
 
 
 class HealthCall:
-    """One call; ``answer`` is set once it is over."""
+    """One call; ``response`` is set when it has ended."""
 
     def __init__(self, authority: str, service: str) -> None:
         self._h2 = Http2Connection(client=True)

@@ -86,14 +86,17 @@ class ContainerRecord:
     image_id: str = ""
     started_at: float = 0.0
     restart_count: int = 0
+    # The exit of the latest run (None until it exits), and that of the run before it.
     ended: Termination | None = None
     previous: Termination | None = None
     ready: bool = False
     started: bool = False
     is_in_hook: bool = False
     next_try_at: float = 0.0
+    # The delay before the restart after the next exit, and the delay after the last failed pull.
     backoff_s: float = 0.0
     pull_backoff_s: float = 0.0
+    # The status does not report a backoff before this time.
     backoff_shown_at: float = 0.0
     # Its image was changed: stop it and start the new one under any restart policy.
     is_outdated: bool = False
@@ -127,7 +130,7 @@ class ContainerRecord:
         return self.is_running or self.ended is not None or self.previous is not None
 
     def run(self, container_id: str, image_id: str, now: float) -> None:
-        """The container has started."""
+        """Record the start of a run, and count it as a restart if an earlier run has exited."""
         if self.ended is not None:
             self.restart_count += 1
             self.previous, self.ended = self.ended, None
@@ -149,7 +152,7 @@ class ContainerRecord:
         self.next_try_at = self.backoff_s = 0.0
 
     def end(self, exit_code: int, reason: str, message: str, now: float) -> None:
-        """The container has exited; the backoff grows with each exit soon after a start."""
+        """Record an exit and schedule the restart; the backoff grows with each short run."""
         self.ended = Termination(
             exit_code, reason, message, self.started_at or now, now, self.container_id
         )

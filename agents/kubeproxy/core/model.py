@@ -221,7 +221,7 @@ class Backends(NamedTuple):
         return [found[text] for text in sorted(found)]
 
 
-# What follows ``is_local`` in an endpoint that is like most.
+# The fields after ``is_local`` of a ready endpoint without hints, and of a starting one.
 _PLAIN: Final = Endpoint("", 0)[3:]
 _NOT_YET: Final = Endpoint("", 0, ready=False, serving=False)[3:]
 NO_BACKENDS: Final = Backends({}, {})

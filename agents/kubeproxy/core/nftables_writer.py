@@ -49,12 +49,12 @@ class NftablesWriter:
         return tuple(sorted(self._node_ports))
 
     def take(self) -> TableChange:
-        """What to apply now."""
+        """Return the accumulated change, and begin a new one."""
         change, self._change = self._change, TableChange()
         return change
 
     def put(self, port: PortId, wanted: Wanted | None) -> Iterator[None]:
-        """Write a service port, or delete it; stops when it is time to take the change."""
+        """Write a service port, or delete it for None; yields when the caller should ``take``."""
         old = self._ports.pop(port, None)
         new = None
         if wanted is not None:

@@ -31,7 +31,7 @@ HOLD_S: Final = 10.0
 
 
 class EarlyPorts:
-    """The TCP ports of the last start, and of the next."""
+    """Listens on the TCP NodePorts of the previous run, and stores the current ones."""
 
     def __init__(self, root: Path, host: str, log: logging.Logger, guard: PeerUidCheck) -> None:
         """Listen on ``host`` at the ports that are stored below the node's ``root``."""

@@ -35,23 +35,23 @@ class HostPorts:
         return [*dict.fromkeys((each.protocol.lower(), each.port) for each in self._node_ports)]
 
     def set_node_ports(self, ports: tuple[NodePort, ...]) -> None:
-        """Services have these NodePorts."""
+        """Open the Services' NodePorts, and store them for the next start."""
         self._node_ports = ports
         self._early.keep(each.port for each in ports if each.protocol.lower() == "tcp")
         self._open()
 
     def set_external_ports(self, ports: tuple[ExternalPort, ...]) -> None:
-        """Services have the node's address as an external one, or a load balancer's."""
+        """Record the Services' external ports, and open those at the node's own address."""
         self._external = ports
         self._open()
 
     def set_pod_ports(self, ports: Iterable[tuple[str, int]]) -> None:
-        """Pods have these ports of the node."""
+        """Open the ports that pods use on the node (hostPort, hostNetwork)."""
         self._of_pods = tuple(ports)
         self._open()
 
     def set_network_ports(self, ports: Iterable[tuple[str, int]]) -> None:
-        """The pod network has these servers."""
+        """Open the ports of the pod network's servers."""
         self._of_network = tuple(ports)
         self._open()
 

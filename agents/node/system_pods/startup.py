@@ -34,7 +34,7 @@ async def until_started(
 ) -> None:
     """Return when the pod is ready, or waiting is useless.
 
-    If the node ``gathers``, the pod only has to run: its peers start later.
+    At the startup barrier (``gathers``), the pod only has to run: its peers start later.
     """
     is_users = not config.installs_network and pod.name != KUBE_PROXY
     if is_users and not await _is_created(pod, config, servers):

@@ -1,5 +1,6 @@
 """Restarts the daemons of a pod network that only reads ``config.nodes``, when nodes are added.
 
+Without ``peers_changed``, such a network would never learn of the new nodes.
 The kernel and the first instance's plugin stay, so pods keep their addresses and connections.
 """
 

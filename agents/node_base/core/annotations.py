@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from podwire.emulator.net.addr import Prefix
     from podwire.emulator.net.faults import Impairment
 
-# Links that are not whole, as JSON by the address at the other end:
+# Degraded links and detours, as JSON by the address at the other end:
 # {"172.17.4.201": {"fault": "node-0 ↔ node-1 is cut …", "loss": 100, "via": "172.17.4.203"}}.
 # ``loss`` is in percent, ``via`` is the first relay.
 LINKS: Final = "podwire.dev/links"

@@ -28,8 +28,8 @@ if TYPE_CHECKING:
     from podwire.agents.gossip.core.links.pinger import Pinger
     from podwire.agents.gossip.core.links.policy import LinkPolicy
 
-# In timeouts of a link.  A tunnel's verdict waits for that on the link itself, and a relay's
-# verdict for the relay's own report on its next link.
+# How long a test waits, in multiples of a link's timeout.  A tunnel's test must outlast the test of
+# the link itself, and a relay's test must wait for the relay's report on its next link.
 TUNNEL_TOLERANCE: Final = 2.0
 RELAY_TOLERANCE: Final = 4.0
 # The acks of a lossy link that prove its silent tunnel broken.  Loss hits both alike, so at any
@@ -38,8 +38,9 @@ LOSSY_LINK_ACKS: Final = 20
 
 
 class TunnelMonitor:
-    """``has_changes`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed.
+    """Runs one node's tests of its neighbors' tunnels and relaying.
 
+    ``has_changes`` is set when ``without_tunnel`` or ``not_forwarding`` may have changed.
     ``notify_relay`` asks the relay of a route to test its tunnel to the route's target.
     """
 

@@ -45,7 +45,7 @@ class _Notice(NamedTuple):
 
 
 class Witnesses:
-    """Both ends' part.  ``send`` transmits a notice; each link has at most one outstanding."""
+    """Sends notices with ``send``, at most one outstanding per link, and handles the peers'."""
 
     def __init__(
         self, graph: Graph, policy: LinkPolicy, send: Callable[[list[Route]], None]

@@ -92,7 +92,7 @@ class _Received:
 
 @dataclass(slots=True)
 class _Own:
-    """Who has confirmed and who has answered a query of this member."""
+    """The members that have acknowledged, and responded to, a query of this member."""
 
     acks: set[str] = field(default_factory=set)
     answers: set[str] = field(default_factory=set)
@@ -161,7 +161,7 @@ class Queries:
         return key, timeout_s
 
     def answered(self, response: QueryResponse) -> None:
-        """An answer to a query of this member has arrived, perhaps once more."""
+        """Report an ack or a response to a query of this member, unless it is a duplicate."""
         key = (response.time, response.ident)
         own, is_ack = self._own.get(key), bool(response.flags & ACK)
         if own is None:
@@ -174,7 +174,7 @@ class Queries:
     # -- answering ---------------------------------------------------------------------------------
 
     def received(self, query: Query, payload: bytes, now: float) -> None:
-        """A query has arrived; pass it on and answer it if it is for this member."""
+        """Rebroadcast a new query, and handle it if its filters select this member."""
         self.clock.witness(query.time)
         key = (query.time, query.ident)
         if key in self._received or query.time + REMEMBERED < self.clock.time:
@@ -196,7 +196,7 @@ class Queries:
             self._respond(query, QueryResponse(*key, self._member.own.name, 0, answer))
 
     def answer(self, ident: int, payload: bytes, now: float) -> None:
-        """See ``SerfMember.answer_query``."""
+        """See ``SerfMember.respond_to_query``."""
         received = next((r for key, r in self._received.items() if key[1] == ident), None)
         if received is None:
             raise UsageError("No pending queries matching ID")
@@ -310,7 +310,7 @@ def tag_filter(tag: str, expression: str) -> bytes:
 
 
 def live_members(members: Iterable[MemberRecord]) -> list[MemberRecord]:
-    """Those that are neither dead nor left."""
+    """Return the members that have neither failed nor left."""
     return [m for m in members if m.state in (MemberState.ALIVE, MemberState.SUSPECT)]
 
 

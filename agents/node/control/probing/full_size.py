@@ -63,7 +63,7 @@ def plan(connection: TcpConnection, opened_by: Probe) -> tuple[Probe, Probe]:
 async def send(
     kernel: Kernel, probe: Probe, trace: TraceBuffer, mtu: int, timeout_s: float
 ) -> tuple[int, bool]:
-    """Return the packet's size, and whether an acknowledgment or an ICMP error came back.
+    """Send a full-size segment; return its size, and whether an ACK or ICMP error came back.
 
     The size is 0 if there is nothing to test: the connection has ended, or its TCP finds the path
     MTU without ICMP.  ``mtu`` limits the size unless it is 0.

@@ -91,6 +91,7 @@ class ProbeResult(NamedTuple):
     ok: bool
     text: str
     answered: bool
+    # "refused", "not-sent", "no-records" (an empty DNS response), or "" for other results.
     failure: str = ""
 
 

@@ -163,7 +163,7 @@ class ImaginedMachine:
         else:
             nic.receive_carrier_slow_path(sender, payload, None)
 
-    # -- World -----------------------------------------------------------------------------------
+    # -- Surroundings ----------------------------------------------------------------------------
 
     def sockets_of(self, ns: NetNs) -> ImaginedSockets:
         """See ``Surroundings``."""

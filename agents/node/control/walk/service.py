@@ -32,10 +32,7 @@ class Walks:
         self._last = 0
 
     def serve(self, call: Call) -> tuple[int, list[Report]]:
-        """Take the turns of one round.
-
-        Returns the number of the walk, the reports, and how many deletions the call has named.
-        """
+        """Take the turns of one round; return the number of the walk and the reports."""
         number, name = call.param("walk", int), self._kernel.hostname
         try:
             turns = [Turn(*each) for each in call.param("turns", list)]

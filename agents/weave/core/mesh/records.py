@@ -266,7 +266,7 @@ def _split(data: bytes) -> tuple[bytes, list[tuple[bytes, bytes]]]:
 
 
 def _uint_at(data: bytes, position: int) -> tuple[int, int]:
-    """A number, and what follows it."""
+    """Return the unsigned integer at a position, and the position after it."""
     first = data[position]
     if first < 128:
         return first, position + 1
