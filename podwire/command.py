@@ -48,7 +48,7 @@ def main(argv: list[str] | None = None) -> int:
 
 
 def _exit_immediately(number: int, frame: object) -> NoReturn:
-    """Nothing has changed yet, and an import could swallow a KeyboardInterrupt."""
+    """Exit on Ctrl-C: nothing has changed yet, and an import could swallow a KeyboardInterrupt."""
     os._exit(INTERRUPTED)
 
 

@@ -49,7 +49,7 @@ def read_addons(fields: Fields) -> Addons:
 
 
 def read_mode(fields: Fields, era: Era) -> Mode:
-    """What kube-proxy programs on nodes; raises UsageError for what it cannot."""
+    """Read ``kubeProxy.mode``; raise UsageError for ipvs, or for nftables before its era."""
     mode = fields.choice("mode", "iptables", MODES)
     fields.declare("mode", enum=[each for each in MODES if each != "ipvs"])
     fields.refuse_unknown()
@@ -61,7 +61,7 @@ def read_mode(fields: Fields, era: Era) -> Mode:
 
 
 def read_external_dns(fields: Fields) -> bool | tuple[str, int]:
-    """Read ``externalDNS``: whether the host's servers do it, or the address and port of one."""
+    """Read ``externalDNS``: whether to use the host's resolver, or a server's address and port."""
     value = fields.get("externalDNS", False)
     fields.declare("externalDNS", type=("boolean", "string"), pattern=f"{IP_PATTERN}(:[0-9]*)?")
     if isinstance(value, bool):

@@ -1,4 +1,4 @@
-"""Reads the node fields that need special validation, and writes a node's entry."""
+"""Reads the node fields that need special validation, and ``images.hostPaths``."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 
 def read_published(fields: Fields) -> tuple[PublishedPort, ...]:
-    """Read ``ports``; imported only if a node has any."""
+    """Read ``ports``; the parser is imported only if a node has any."""
     ports, where = fields.get("ports", []), fields.path("ports")
     fields.declare("ports", type="array", items={"type": "string"})
     if ports == []:

@@ -50,7 +50,7 @@ def translate(document: object) -> tuple[str, str] | None:
 
 
 def _kind_text(document: Object) -> str:
-    """Raises UsageError for a file that kind rejects; an earlier ``apiVersion`` is accepted."""
+    """Translate a kind file of any ``apiVersion``; raise UsageError if kind would reject it."""
     try:
         return Translation(decode({**document, **HEADER})).text()
     except UsageError as error:

@@ -31,7 +31,7 @@ ADDRESSES: Final = "addresses"
 ATTACHED: Final = "attached"
 # How the name of each test's directory in there begins.
 ATTACHED_RUN: Final = "run-"
-# The same for its kubeconfig.
+# How the name of each test's kubeconfig in there begins.
 ATTACHED_CLIENT: Final = "kubeconfig-"
 # The progress of ``podwire learn``, in a cluster that it started.
 LESSON: Final = "lesson.json"

@@ -50,7 +50,7 @@ _GROUPS: Final = (
 )
 
 
-# A cluster's own: its API server signs tokens with the key of its certificate.
+# The certificates that are not in a ``Basis``: the API server signs tokens with its key.
 _SERVERS: Final = ("apiserver", "kubelet")
 
 
@@ -58,17 +58,17 @@ _SERVERS: Final = ("apiserver", "kubelet")
 class Basis:
     """What clusters of one process have in common: both authorities, and certificates of clients.
 
-    Only clusters in the same home have it, whose user can read the files of all of them.
+    Only clusters in the same ``home`` share a basis, since their user can read all of their files.
     """
 
     home: Path
     authority: Authority
-    # By name.
+    # The contents of certificates and keys, by file name.
     files: dict[str, bytes]
 
     @classmethod
     def of(cls, directory: Path, home: Path, now: datetime.datetime) -> Basis:
-        """That of credentials that were made."""
+        """Read the basis from a directory that ``Credentials.make`` has filled."""
         from podwire.cluster.state.authority import Authority
 
         files = (each for each in directory.iterdir() if each.suffix in (".crt", ".key"))

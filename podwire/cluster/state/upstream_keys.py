@@ -20,7 +20,10 @@ ACCOUNT_KEY_BITS: Final = 2048
 
 
 def write_upstream_keys(directory: Path, now: datetime.datetime) -> None:
-    """Write them beside the credentials; an existing key stays, so that pods' tokens stay valid."""
+    """Write the service account key and the API server's client certificate for kubelets.
+
+    An existing key is kept, so that pods' tokens stay valid.
+    """
     if not (directory / ACCOUNT_KEY).exists():
         replace_file(directory / ACCOUNT_KEY, _new_account_key())
     Authority(directory, now).issue(KUBELET_CLIENT, KUBELET_CLIENT, groups=[MASTERS])

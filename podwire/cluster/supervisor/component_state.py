@@ -25,10 +25,12 @@ class ComponentState:
     """One process of the cluster; instants are monotonic seconds."""
 
     component: str
+    # 0 while no process runs.
     pid: int = 0
     ready: bool = False
     info: str = ""
     restarts: int = 0
+    # The failure that the running process has reported; its exit moves this to ``last_exit``.
     error: str = ""
     last_exit: str = ""
     # How many times in a row it exited in the same way.
@@ -45,7 +47,7 @@ class ComponentState:
     is_restarting: bool = False
     # The zygote has yet to report the requested process.
     is_forking: bool = False
-    # For the zygote, if it is a machine that no plan has.
+    # The laptop's description for the zygote, whose plan does not have that machine.
     node: dict[str, Any] | None = None
     # The process is not restarted until its fault is healed.
     injected: ProcessFault | None = None

@@ -18,7 +18,7 @@ class Helper:
     """A forked process that does one piece of work and exits."""
 
     def __init__(self, work: Callable[[], object]) -> None:
-        """Begin; raises PodwireError if no process can be forked."""
+        """Fork and start ``work``; raises PodwireError if no process can be forked."""
         self._errors, writable = os.pipe()
         try:
             self._pid = fork()

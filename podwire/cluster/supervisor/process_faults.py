@@ -103,7 +103,7 @@ async def forget_node(
 
 
 async def give_back(control_socket: Path, transport: Connector = UNIX_SOCKETS) -> None:
-    """Have a node that is removed give others what it owns in the pod network."""
+    """Have a node release what it owns in the pod network, before it is removed."""
     await _call(control_socket, NodeClient.give_back, transport)
 
 

@@ -33,7 +33,7 @@ class Rejected(UsageError):  # noqa: N818
 
 
 class Channel(asyncio.Protocol):
-    """See the module."""
+    """Buffers received bytes for ``expect`` until ``hand_over``, then passes them to the link."""
 
     def __init__(self) -> None:
         self.peer_host = ""

@@ -28,7 +28,7 @@ MAX_TEXT_CHARS: Final = 500
 
 
 class Kind(IntEnum):
-    """The values up to WELCOME never change, so that any release can reject any other."""
+    """A frame's type.  The values up to WELCOME are fixed, so any release can reject any other."""
 
     GOODBYE = 1
     HELLO = 2
@@ -86,7 +86,7 @@ def decode_datagram(payload: memoryview) -> tuple[bytes, memoryview]:
 
 
 def pack(document: Mapping[str, Any], limit: int = MAX_SMALL_BYTES) -> bytes:
-    """Raises ValueError if the result is longer than ``limit``."""
+    """Encode a document as MessagePack; raise ValueError if it exceeds ``limit`` bytes."""
     data: bytes = msgpack.packb(document)
     if len(data) > limit:
         raise ValueError(f"a message of {len(data)} bytes exceeds the limit of {limit}")

@@ -31,9 +31,9 @@ HEARTBEAT_S: Final = 0.5
 MAX_SILENT_BEATS: Final = 6
 MAX_STREAMS: Final = 20_000
 MAX_QUEUED_DATAGRAM_BYTES: Final = 4 * 1024 * 1024
-# Of frames that cannot be dropped, for a peer that sends but does not read.
+# Notes and other urgent frames are never dropped, so the link closes if this much is unsent.
 MAX_BACKLOG_BYTES: Final = 64 * 1024 * 1024
-# What datagrams, and then streams, may send in one turn.
+# What streams may send in one turn.  Datagrams go first, and may send four times as much.
 TURN_BYTES: Final = 128 * 1024
 _TIME: Final = struct.Struct("!d")
 _NUMBERS: Final = 1 << 32
@@ -101,7 +101,7 @@ class Link:
             self.lose(reason)
 
     async def open_stream(self, header: Mapping[str, Any]) -> Pair:
-        """Raises the OSError of the peer's ``on_stream``, or ConnectionResetError."""
+        """Open a stream; raise the OSError of the peer's ``on_stream``, or ConnectionResetError."""
         if self.is_closed:
             raise self._reset_error()
         if len(self._streams) >= MAX_STREAMS:
@@ -140,7 +140,7 @@ class Link:
         return False
 
     def send_note(self, note: Mapping[str, Any]) -> None:
-        """Notes arrive in order unless the link closes; raises ValueError if it is too large."""
+        """Queue a note, which arrives in order unless the link closes; ValueError if too large."""
         self.send_frame(frames.encode(Kind.NOTE, 0, frames.pack(note, frames.MAX_NOTE_BYTES)))
 
     # For its streams.
@@ -156,7 +156,7 @@ class Link:
         self.send_frame(frames.encode(Kind.RESET, number, frames.pack(error)))
 
     def schedule(self, stream: Stream) -> None:
-        """The stream may have a frame to send."""
+        """Give a turn to a stream that may have a frame to send."""
         self._ready[stream] = None
         self.flush_soon()
 
@@ -186,7 +186,7 @@ class Link:
             self._reject(error)
 
     def lose(self, reason: str) -> None:
-        """The connection has ended."""
+        """Mark the link as closed and fail its streams, without notifying the peer."""
         if self.is_closed:
             return
         self._closed.set_result(reason)

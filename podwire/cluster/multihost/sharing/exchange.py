@@ -74,6 +74,7 @@ class Exchange:
             "is_whole": True,
             "processes": {},
         }
+        # The machine that receives each outbox.
         self._outboxes: dict[_Outbox, str] = {}
         self._changed = asyncio.Event()
         self._members = frozenset(peers.roster.by_name)
@@ -81,6 +82,7 @@ class Exchange:
         self.synced = asyncio.Event()
         if peers.is_first:
             self.synced.set()
+        # Set by the first update of each new connection to the first machine.
         self._has_returned = asyncio.Event()
         faults.on_stored = self._wake
 

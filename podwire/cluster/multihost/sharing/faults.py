@@ -54,7 +54,9 @@ class SharedFaults:
         self._path = supervisor.plan.directory / SHARED_FAULTS
         self.stored: StoredFaults = {"revision": -1, "faults": []}
         self._faults: Faults = ()
+        # The last revision that was sent to this machine's nodes; -1 if none, or if in doubt.
         self._applied = -1
+        # False while ``cuts.json`` is outdated because writing it has failed.
         self._is_written = True
         self._adopted = asyncio.Event()
         self.handlers: dict[str, Handler] = {

@@ -28,7 +28,7 @@ RACK_LABEL: Final = "rack"
 
 
 class Router(NamedTuple):
-    """``where`` is the field of the cluster file that it comes from."""
+    """A router; ``where`` is the field of the cluster file that defines it, for error messages."""
 
     name: str
     asn: int
@@ -42,7 +42,8 @@ class Router(NamedTuple):
 class Wire(NamedTuple):
     """A link or a shared segment, with the names of its machines in order.
 
-    ``addresses`` are those of the first ``ends``; the others are assigned.
+    ``addresses`` has one for each of ``ends``, or is empty until ``subnets`` assigns them; the same
+    module fills in a missing ``prefix``.  ``loss`` is in percent, and ``rate`` in bits per second.
     """
 
     name: str

@@ -190,7 +190,7 @@ class Translation:
         return nodes
 
     def _ports(self, mappings: list[Object], node: str, path: str) -> list[str]:
-        """Where kind listens on all addresses by default, Podwire listens on the loopback."""
+        """Translate ``extraPortMappings``; the default address is 127.0.0.1, not kind's 0.0.0.0."""
         ports = []
         for at, each in enumerate(mappings):
             where, address = f"{path}.extraPortMappings[{at}]", each["listenAddress"] or _LOOPBACK
