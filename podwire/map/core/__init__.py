@@ -14,5 +14,5 @@ output is a *frame* (``frame``): the JSON that the viewer's page shows.  Everyth
     last_known              the findings and subnets that outlast an outage
     pace, schedule          when the cluster is polled
 
-Only ``events``, ``traffic`` and ``schedule`` keep state between polls.
+Only ``events``, ``lateness``, ``traffic`` and ``schedule`` keep state between polls.
 """

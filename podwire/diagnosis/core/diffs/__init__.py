@@ -3,7 +3,7 @@
 The diff is derived from the printed command itself, so it works for the remedies of all explainers
 and daemons, and cannot disagree with what users paste:
 
-- ``writes`` applies them to the objects of the evidence, without I/O.
+- ``writes`` applies the command to the objects of the evidence, without I/O.
 - ``rendering`` turns two versions of an object into a few lines.
 - ``creations`` adds the deleted objects that a created one needs.
 - ``releases`` names the Helm releases that own these objects.

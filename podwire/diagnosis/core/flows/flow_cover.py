@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from podwire.diagnosis.core.model.attempt import Flow
     from podwire.emulator.host.control.walks import View
 
-# An aspect counts as the cause after it has been part of this many failed flows.
+# The rounds of walks; an aspect that no working flow has had by then counts as the cause.
 ATTEMPTS: Final = 4
 # The indexes of the two parts of a ``View``.
 SHAPE: Final = 0

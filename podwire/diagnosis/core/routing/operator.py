@@ -27,7 +27,7 @@ def rejections(evidence: Evidence) -> list[str]:
 
 
 def operator_notes(evidence: Evidence) -> Iterator[Reason]:
-    """Yield the notes; the report shows only their causes."""
+    """Yield a note on each ignored or rejected setting; the report shows only their causes."""
     installations = evidence.all(INSTALLATION)
     if not installations or not evidence.nodes:
         return

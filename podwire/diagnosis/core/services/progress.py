@@ -1,12 +1,10 @@
 """Distinguishes a container that is busy with a long start from one that is stuck.
 
 A pod's status is the same for a database migration and for an endless wait, so the container's
-behavior decides: one that works keeps writing output, and is not retrying anything.
-
-The output of a starting container counts as progress, unless the container keeps repeating a failed
+behavior decides.  Its output counts as progress, unless the container keeps repeating a failed
 call, or its last line reads like a retry ("waiting", "not ready", an error).  So a long migration
-that logs its steps is only a note, and so are the pods that wait for it.  One that is silent for
-two minutes is ``pod-stuck``.
+that logs its steps is only a note, and so are the pods that wait for it.  A container that is
+silent for two minutes is ``pod-stuck``.
 """
 
 from __future__ import annotations
