@@ -91,6 +91,7 @@ class _K3d:
             self._argument(str(entry.get("arg", "")), entry.get("nodeFilters"))
         carried = ("apiVersion", "kind", "metadata", "name", "servers", "agents", "options")
         self.leave_out(document, "", *carried, "subnet")
+        self.leave_out(options, "options.", "k3s")
         self.leave_out(k3s, "options.k3s.", "nodeLabels", "extraArgs")
 
     def leave_out(self, fields: Object, where: str = "", *carried: str) -> None:
@@ -138,7 +139,7 @@ class _K3d:
 
     def _chosen(self, filters: object) -> list[Object]:
         """The nodes that match k3d's node filters; all nodes if there are no filters."""
-        if not isinstance(filters, list) or not filters or "all" in filters:
+        if not isinstance(filters, list) or not filters or "all" in filters or "all:*" in filters:
             return self.nodes
         chosen: list[Object] = []
         for text in filters:

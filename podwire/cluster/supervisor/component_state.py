@@ -28,7 +28,6 @@ class ComponentState:
     # 0 while no process runs.
     pid: int = 0
     ready: bool = False
-    info: str = ""
     restarts: int = 0
     # The failure that the running process has reported; its exit moves this to ``last_exit``.
     error: str = ""

@@ -312,9 +312,9 @@ class Supervisor:
                 component not in self.components
             ):
                 pass
-            case {"ready": component, "pid": pid, "info": info}:
+            case {"ready": component, "pid": pid}:
                 state = self.components[component]
-                state.pid, state.ready, state.info = pid, True, info
+                state.pid, state.ready = pid, True
                 self._start.got_further(component)
             case {"advanced": component, "step": step}:
                 self._start.component_advanced(component, step)

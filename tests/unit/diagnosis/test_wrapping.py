@@ -41,3 +41,8 @@ def test_the_text_of_a_wide_label_begins_below_it() -> None:
 )
 def test_commands_and_json_stay_on_one_line(line: str) -> None:
     assert wrap_report(line, 20) == line
+
+
+def test_a_command_of_podman_compose_stays_on_one_line() -> None:
+    report = "Remedy: Run:\n        podman-compose -p podwire up -d --no-deps node-0"
+    assert wrap_report(report, 50) == report

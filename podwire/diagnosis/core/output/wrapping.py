@@ -14,7 +14,7 @@ from typing import Final
 PROGRAMS: Final = (
     *("podwire ", "kubectl ", "calicoctl ", "echo ", "printf "),
     # These restore a separately started component.
-    *("docker ", "podman ", "kill ", "cd "),
+    *("docker ", "podman ", "podman-compose ", "kill ", "cd "),
 )
 _LABEL: Final = re.compile(
     r"""

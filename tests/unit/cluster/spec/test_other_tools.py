@@ -154,6 +154,13 @@ def test_a_taint_of_several_nodes_is_written_out_for_each() -> None:
     assert said.count("{key: a, value: b, effect: NoSchedule}") == 2
 
 
+def test_the_filter_for_all_nodes_applies_and_other_options_are_named() -> None:
+    options = "{k3s: {nodeLabels: [{label: a=b, nodeFilters: ['all:*']}]}, runtime: {ulimits: []}}"
+    said, spec = equivalent(f"{{apiVersion: k3d.io/v1, agents: 1, options: {options}}}")
+    assert [node.labels["a"] for node in spec.nodes] == ["b", "b"]
+    assert "# options.runtime: no equivalent" in said
+
+
 @pytest.mark.parametrize(
     "rest",
     [
