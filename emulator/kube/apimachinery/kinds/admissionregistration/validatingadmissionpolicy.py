@@ -59,9 +59,6 @@ def _validate_one(
         out.append(fe.invalid(f"{where}.message", message, wrong))
     elif "\n" in message.strip():
         out.append(fe.invalid(f"{where}.message", message, "message must not contain line breaks"))
-    elif "\n" in text.strip() and not message:
-        wrong = "message must be specified if expression contains line breaks"
-        out.append(fe.required(f"{where}.message", wrong))
     if validation.get("messageExpression"):
         made = str(validation["messageExpression"])
         out += validate_expression(made, f"{where}.messageExpression", variables, "string")
