@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import TYPE_CHECKING, Any
 
+import pytest
+
 from tests.support.cluster.kubelet_world import NGINX, KubeletHarness, node
 
 if TYPE_CHECKING:
@@ -85,3 +87,30 @@ async def test_a_targeted_container_sees_the_processes_and_files_of_another(tmp_
         assert "1 root      0:00 nginx" in text
         assert f"sh -c {script}" in text
         assert "<!DOCTYPE" in text
+
+
+@pytest.mark.parametrize(
+    ("init", "state"),
+    [
+        ({"command": ["sleep", "999"]}, "running"),
+        ({"command": ["sleep", "999"], "restartPolicy": "Always"}, "running"),
+        ({"command": ["true"]}, "terminated"),
+    ],
+    ids=["init container", "sidecar", "completed"],
+)
+async def test_the_target_may_be_an_init_container(
+    tmp_path: Path, init: dict[str, Any], state: str
+) -> None:
+    async with node(tmp_path) as world:
+        first = {"name": "init", "image": "busybox", **init}
+        world.create("a", NGINX, initContainers=[first], terminationGracePeriodSeconds=0)
+        await world.api.until(
+            lambda: any(
+                state in each["state"]
+                for each in world.status("a").get("initContainerStatuses", ())
+            )
+        )
+        look = {"name": "d", "image": "busybox", "command": ["ps"], "targetContainerName": "init"}
+        debug(world, "a", look)
+        await world.api.until(lambda: states(world, "a") == {"d": "terminated"})
+        assert ("1 root      0:00 sleep 999" in log_of(tmp_path, "d")) == (state == "running")

@@ -40,13 +40,12 @@ def update_ephemeral_containers(new: Object, old: Object) -> Object:
 
 
 def _validate(spec: Object) -> list[FieldError]:
-    main = {str(c.get("name")) for c in items(spec, "containers")}
-    names = main | {str(c.get("name")) for c in items(spec, "initContainers")}
-    out = validate_containers(spec, _KEY, "spec", names)
+    names = {str(c.get("name")) for c in items(spec, "containers") + items(spec, "initContainers")}
+    out = validate_containers(spec, _KEY, "spec", names.copy())
     for i, container in enumerate(items(spec, _KEY)):
         where = f"spec.{_KEY}[{i}]"
         target = container.get("targetContainerName")
-        if target and target not in main:
+        if target and target not in names:
             out.append(fe.not_found(f"{where}.targetContainerName", target))
         out += [
             fe.forbidden(f"{where}.{field}", _NOT_ALLOWED)

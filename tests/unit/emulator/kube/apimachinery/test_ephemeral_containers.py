@@ -64,3 +64,11 @@ def test_existing_containers_cannot_be_removed_or_changed() -> None:
     for wanted, what in (((), "removed"), (({**DEBUGGER, "image": "x"},), "changed")):
         with pytest.raises(StatusError, match=f'containers "d" may not be {what}'):
             add(*wanted, to=before)
+
+
+def test_the_target_is_any_container_that_is_not_ephemeral() -> None:
+    pod = running_pod("a", initContainers=[{"name": "init", "image": "busybox"}])
+    out = add(DEBUGGER | {"targetContainerName": "init"}, to=pod)
+    assert out["spec"]["ephemeralContainers"][0]["targetContainerName"] == "init"
+    with pytest.raises(StatusError, match='targetContainerName: Not found: "d"'):
+        add(DEBUGGER, DEBUGGER | {"name": "e", "targetContainerName": "d"})
