@@ -93,11 +93,11 @@ def _double(value: Any) -> float:
 
 
 def _bool(value: Any) -> bool:
-    words = {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}
-    found = value if isinstance(value, bool) else words.get(value if value != "TRUE" else "true")
-    if found is None:
-        raise CelError(f'strconv.ParseBool: parsing "{value}": invalid syntax')
-    return found
+    if value in (True, "1", "t", "T", "true", "True", "TRUE"):
+        return True
+    if value in (False, "0", "f", "F", "false", "False", "FALSE"):
+        return False
+    raise CelError(f'strconv.ParseBool: parsing "{value}": invalid syntax')
 
 
 def _parsed(parse: Callable[[str], Any]) -> Callable[[Any], Any]:
@@ -197,8 +197,7 @@ def _split(text: str, separator: str, count: int = -1) -> list[str]:
     if count == 0:
         return []
     if not separator:
-        parts = list(text)
-        return parts if count < 0 else [*parts[: count - 1], "".join(parts[count - 1 :])]
+        return [*text[: count - 1], text[count - 1 :]] if 0 < count < len(text) else list(text)
     return text.split(separator, count - 1 if count > 0 else -1)
 
 
@@ -250,9 +249,10 @@ def _format(text: str, args: list[Any]) -> str:
                     return f"{int(value):b}"
                 case "o":
                     return f"{int(value):o}"
-        except TypeError, ValueError:
+            value = value.encode() if isinstance(value, str) else value
+            raw = value.hex() if isinstance(value, bytes) else f"{int(value):x}"
+        except TypeError, ValueError, OverflowError:
             raise CelError(f"error during formatting: {kind} clause") from None
-        raw = value.encode().hex() if isinstance(value, str) else f"{int(value):x}"
         return raw.upper() if kind == "X" else raw
 
     out = re.sub(r"%(\.\d+)?([%sdfebxXo])", one, text)

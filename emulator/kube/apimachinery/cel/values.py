@@ -48,9 +48,12 @@ class Timestamp(int):
     """Nanoseconds since 1970."""
 
     def at(self, zone: datetime.tzinfo = datetime.UTC) -> datetime.datetime:
-        """As a date and time, in microseconds."""
+        """As a date and time, in microseconds; raises CelError outside the years 1 to 9999."""
         epoch = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
-        return (epoch + datetime.timedelta(microseconds=self // 1000)).astimezone(zone)
+        try:
+            return (epoch + datetime.timedelta(microseconds=self // 1000)).astimezone(zone)
+        except OverflowError:
+            raise CelError("timestamp overflow") from None
 
 
 class TypeName(str):

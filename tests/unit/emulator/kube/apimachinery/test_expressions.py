@@ -97,6 +97,25 @@ def test_kubernetes_extension_functions(expression: str, wanted: Any) -> None:
     assert evaluate(expression) == wanted
 
 
+@pytest.mark.parametrize(
+    ("expression", "wanted"),
+    [
+        ("'%x %X'.format([b'az', b'az'])", "'617a 617A'"),
+        ("'%x'.format([null])", "fails"),
+        ("'%d'.format([1.0 / 0.0])", "fails"),
+        ("timestamp(1000000000000).getFullYear()", "fails"),
+        ("string(timestamp('9999-12-31T23:59:59Z') + duration('1s'))", "fails"),
+        ("['True', 'T', 'FALSE', 'False', 'F'].filter(x, bool(x))", "['True', 'T']"),
+        ("bool('tRUE')", "fails"),
+        ("'ab'.split('', 5)", "['a', 'b']"),
+        ("'abc'.split('', 2)", "['a', 'bc']"),
+        ("''.split('', 1)", "[]"),
+    ],
+)
+def test_unusual_arguments_of_standard_functions(expression: str, wanted: str) -> None:
+    assert answer(expression) == wanted
+
+
 def test_errors_include_their_position() -> None:
     names = {"self": Type("object", (), {"replicas": Type("int")})}
     with pytest.raises(ExpressionError) as caught:
