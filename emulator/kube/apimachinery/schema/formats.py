@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 _DATE_TIME: Final = re.compile(
-    r"\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(\.\d+)?([Zz]|[+-]\d\d:?\d\d)?", re.ASCII
+    r"\d{4}-\d\d-\d\d[Tt]([01]\d|2[0-3]):[0-5]\d:[0-5]\d(\.\d+)?([Zz]|[+-]\d\d:?\d\d)?", re.ASCII
 )
 _DURATION: Final = re.compile(r"-?(\d+(\.\d*)?|\.\d+)\s*[a-zµ]+((\d+(\.\d*)?|\.\d+)\s*[a-zµ]+)*|0")
 _EMAIL: Final = re.compile(r"[^@\s]+@[^@\s]+")
@@ -61,7 +61,7 @@ _is_date: Final = _raises_nothing(datetime.date.fromisoformat)
 FORMATS: Final[dict[str, Callable[[str], bool]]] = {
     "byte": _raises_nothing(lambda text: base64.b64decode(text, validate=True)),
     "cidr": _is_network,
-    "date": _is_date,
+    "date": lambda text: _is_moment(f"{text}T00:00:00Z"),
     "date-time": _is_moment,
     "duration": lambda text: bool(_DURATION.fullmatch(text)),
     "email": lambda text: bool(_EMAIL.fullmatch(text)),
