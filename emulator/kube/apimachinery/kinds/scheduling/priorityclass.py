@@ -18,8 +18,6 @@ from podwire.emulator.kube.apimachinery.resources import Immutable, ResourceType
 from podwire.emulator.kube.apimachinery.status import forbidden
 
 if TYPE_CHECKING:
-    import random
-
     from podwire.emulator.kube.apimachinery.fielderrors import FieldError
     from podwire.emulator.kube.apimachinery.objects import Object
     from podwire.emulator.kube.apimachinery.resources import Lister
@@ -66,9 +64,9 @@ def _validate_update(new: Object, old: Object) -> list[FieldError]:
     return [fe.forbidden("value", "may not be changed in an update.")]
 
 
-def _admit(obj: Object, lister: Lister, _: random.Random) -> None:
-    """StatusError 403 for a second default class."""
-    if not obj.get("globalDefault"):
+def _admit(obj: Object, old: Object, lister: Lister) -> None:
+    """Raise StatusError 403 if a class becomes the second default."""
+    if not obj.get("globalDefault") or old.get("globalDefault"):
         return
     for other in lister.all(KIND):
         if other.get("globalDefault"):
@@ -103,7 +101,8 @@ KIND: Final = ResourceType(
         validate=_validate,
         validate_update=_validate_update,
         immutable=(Immutable("preemptionPolicy"),),
-        admit=_admit,
+        admit=lambda obj, lister, _: _admit(obj, {}, lister),
+        admit_update=_admit,
         has_generation=True,
         zero_values={"value": 0},
     ),
