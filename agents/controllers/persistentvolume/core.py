@@ -37,6 +37,7 @@ from podwire.emulator.kube.client.volume_matching import (
     claim_ref,
     fits,
     is_reserved_for,
+    mismatch,
     request_of,
 )
 
@@ -55,7 +56,7 @@ BOUND_MARKS: Final = {
 LOCAL_PATH: Final = "rancher.io/local-path"
 EVENTS: Final = (
     *("FailedBinding", "WaitForFirstConsumer", "ProvisioningFailed", "ProvisioningSucceeded"),
-    *("Provisioning", "ExternalProvisioning", "ClaimLost"),
+    *("Provisioning", "ExternalProvisioning", "ClaimLost", "VolumeMismatch"),
 )
 # The node with a volume's files.  Volumes stored before 0.6.0 lack it, and keep their files.
 PROVISIONED_ON: Final = "local.path.provisioner/selected-node"
@@ -84,17 +85,23 @@ def plan_claim(
         return Plan()
     wanted = claim["spec"].get("volumeName")
     phase = (claim.get("status") or {}).get("phase") or "Pending"
+    why = ""
     if wanted:
         volume = next((each for each in volumes if name_of(each) == wanted), None)
-        if volume is not None and _is_free_for(volume, claim):
+        if volume is None or not _is_free_for(volume, claim):
+            return _lost(claim) if phase == "Bound" else Plan()
+        was_bound = phase != "Pending" or BIND_COMPLETED in annotations_of(claim)
+        if was_bound or is_reserved_for(volume, claim) or not (why := mismatch(volume, claim)):
             return _bound(claim, volume)
-        return _lost(claim) if phase == "Bound" else Plan()
     class_name = claim["spec"].get("storageClassName")
     if class_name is None:
         defaults = [each for each in classes if annotations_of(each).get(IS_DEFAULT) == "true"]
         if defaults:
             newest = max(defaults, key=created_at)
             return Plan((_patch(claim, {"spec": {"storageClassName": name_of(newest)}}),))
+    if why:
+        text = f'Cannot bind to requested volume "{wanted}": {why}'
+        return Plan((_event(claim, "Warning", "VolumeMismatch", text),))
     found = next((each for each in classes if name_of(each) == class_name), None)
     waits = found is not None and found.get("volumeBindingMode") == "WaitForFirstConsumer"
     reserved = [each for each in volumes if is_reserved_for(each, claim)]

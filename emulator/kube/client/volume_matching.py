@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Final
 from podwire.emulator.kube.apimachinery import quantity
 from podwire.emulator.kube.apimachinery.labels import SelectorError, from_label_selector
 from podwire.emulator.kube.apimachinery.objects import name_of, namespace_of
-from podwire.emulator.kube.client.meta import is_deleting, labels_of, uid_of
+from podwire.emulator.kube.client.meta import annotations_of, is_deleting, labels_of, uid_of
 
 if TYPE_CHECKING:
     from podwire.emulator.kube.apimachinery.objects import Object
@@ -21,23 +21,34 @@ NO_PROVISIONER: Final = "kubernetes.io/no-provisioner"
 
 def fits(volume: Object, claim: Object) -> bool:
     """Whether an unclaimed volume satisfies a claim."""
+    if volume["spec"].get("claimRef") or mismatch(volume, claim):
+        return False
+    try:
+        selector = from_label_selector(claim["spec"].get("selector") or None)
+    except SelectorError:
+        return False
+    return selector is None or selector.matches(labels_of(volume))
+
+
+def mismatch(volume: Object, claim: Object) -> str:
+    """Return why a volume does not satisfy a claim, whatever its selector; "" if it does."""
     have, want = volume["spec"], claim["spec"]
-    if have.get("claimRef") or is_deleting(volume):
-        return False
-    if (have.get("storageClassName") or "") != (want.get("storageClassName") or ""):
-        return False
-    if not set(want.get("accessModes") or ()) <= set(have.get("accessModes") or ()):
-        return False
+    if is_deleting(volume):
+        return f'the volume is marked for deletion "{name_of(volume)}"'
+    if capacity_of(volume) < quantity.parse(request_of(claim)):
+        return "requested PV is too small"
+    if _class_of(volume) != _class_of(claim):
+        return "storageClassName does not match"
     if (have.get("volumeMode") or "Filesystem") != (want.get("volumeMode") or "Filesystem"):
-        return False
-    if want.get("selector"):
-        try:
-            selector = from_label_selector(want["selector"])
-        except SelectorError:
-            return False
-        if selector is not None and not selector.matches(labels_of(volume)):
-            return False
-    return bool(capacity_of(volume) >= quantity.parse(request_of(claim)))
+        return "incompatible volumeMode"
+    if not set(want.get("accessModes") or ()) <= set(have.get("accessModes") or ()):
+        return "incompatible accessMode"
+    return ""
+
+
+def _class_of(obj: Object) -> str:
+    name = obj["spec"].get("storageClassName") or ""
+    return annotations_of(obj).get("volume.beta.kubernetes.io/storage-class", name)
 
 
 def is_reserved_for(volume: Object, claim: Object) -> bool:

@@ -86,6 +86,37 @@ def test_a_claim_that_names_a_volume_waits_until_it_exists_and_is_free() -> None
     )
 
 
+def test_a_claim_does_not_bind_a_named_volume_that_does_not_fit() -> None:
+    for spec, why in (
+        ({"resources": {"requests": {"storage": "3Gi"}}}, "requested PV is too small"),
+        ({"storageClassName": "slow"}, "storageClassName does not match"),
+        ({"volumeMode": "Block"}, "incompatible volumeMode"),
+        ({"accessModes": ["ReadWriteMany"]}, "incompatible accessMode"),
+    ):
+        named = claim(volumeName="pv", **spec)
+        plan = plan_claim(named, [volume()], [], None)
+        assert not writes(plan)
+        text = f'Cannot bind to requested volume "pv": {why}'
+        assert [each[1:] for each in events(plan)] == [("VolumeMismatch", text)]
+        # A reserved volume, or a claim that is or was bound, is not checked.
+        for subject, stored in (
+            (named, volume(claimRef=REFERENCE | {"uid": ""})),
+            (claim(volumeName="pv", status=BOUND, **spec), volume()),
+            (marked(claim(volumeName="pv", **spec)), volume()),
+        ):
+            plan = plan_claim(subject, [stored], [], None)
+            assert ("pv", {"status": {"phase": "Bound"}}) in patches(plan)
+
+
+def test_a_named_volume_fits_by_the_default_class_or_the_annotation() -> None:
+    classes = [obj("fast", annotations={IS_DEFAULT: "true"})]
+    plan = plan_claim(claim(volumeName="pv", storageClassName=None), [volume()], classes, None)
+    assert patches(plan) == [("data", {"spec": {"storageClassName": "fast"}})]
+    named = claim(volumeName="pv", storageClassName=None, selector={"matchLabels": {"a": "b"}})
+    named["metadata"]["annotations"] = {"volume.beta.kubernetes.io/storage-class": "fast"}
+    assert patches(plan_claim(named, [volume()], [], None))[-1] == ("data", {"status": BOUND})
+
+
 def test_a_claim_without_a_class_gets_the_newest_default() -> None:
     default = {IS_DEFAULT: "true"}
     classes = [
