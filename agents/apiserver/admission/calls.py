@@ -73,7 +73,7 @@ class WebhookCalls:
             raise CallError(
                 f'failed to call webhook: Post "{url}": context deadline exceeded'
             ) from None
-        except _UnreachableError as error:
+        except (_UnreachableError, ValueError) as error:  # ValueError: an invalid host or port
             raise CallError(f'failed to call webhook: Post "{url}": {error}') from None
         if status >= 400:
             raise CallError(f"failed to call webhook: {_error_text(status, response)}")

@@ -198,3 +198,14 @@ async def test_a_patch_that_produces_no_valid_object_fails(tmp_path: Path) -> No
             made = await client.create(MAPS, "x")
             assert made["kind"] == "ConfigMap"
             assert "odd" not in made
+
+
+async def test_the_failure_policy_applies_to_a_url_with_an_invalid_port(tmp_path: Path) -> None:
+    async with api_server(tmp_path) as server, client_of(server) as client:
+        hook = Hooks().hook(server, "judge", "configmaps")
+        hook["clientConfig"]["url"] = "https://127.0.0.1:99999/x"
+        path = f"{GROUP}/validatingwebhookconfigurations"
+        await client.create(path, "v", webhooks=[hook])
+        assert "failed calling webhook" in (await client.create(MAPS, "a"))["message"]
+        await client.ask("PATCH", f"{path}/v", {"webhooks": [hook | {"failurePolicy": "Ignore"}]})
+        assert (await client.create(MAPS, "a"))["kind"] == "ConfigMap"
