@@ -230,7 +230,7 @@ def _backend(value: Any) -> BackendConfig:
     kind = kind.lower()
     if kind not in _KNOWN_BACKENDS:
         raise ConfigError(f"unknown backend type: {kind}")
-    vni = _uint(fields, "vni", "Backend.VNI") if "vni" in fields else DEFAULT_VNI
+    vni = DEFAULT_VNI if fields.get("vni") is None else _uint(fields, "vni", "Backend.VNI")
     port = _uint(fields, "port", "Backend.Port")
     if vni >= 1 << 24:
         raise ConfigError(f"error decoding VXLAN backend config: VNI {vni} has more than 24 bits")

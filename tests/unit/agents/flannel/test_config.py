@@ -90,3 +90,5 @@ def test_backend_defaults() -> None:
         b'{"Network":"10.2.0.0/16","Backend":{"Type":"VXLAN","vni":7,"Port":4789}}'
     ).backend
     assert (given.type, given.device, given.vxlan_port) == ("vxlan", "flannel.7", 4789)
+    null = parse_network_config(b'{"Network":"10.2.0.0/16","Backend":{"Type":"vxlan","VNI":null}}')
+    assert null.backend.device == "flannel.1"
