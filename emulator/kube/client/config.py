@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import base64
-import binascii
 import functools
 import os
 import ssl
@@ -86,7 +85,7 @@ class KubeConfig:
             )
         token = str(user.get("token") or "")
         if not token and user.get("tokenFile"):
-            token = _read(Path(user["tokenFile"]), "tokenFile", where, base).strip()
+            token = _read(user["tokenFile"], "tokenFile", where, base).strip()
         return cls(
             server=server.rstrip("/"),
             ca_pem=_pem(cluster, "certificate-authority", where, base),
@@ -172,15 +171,16 @@ def _pem(section: Mapping[str, Any], field: str, where: str, base: Path | None) 
     if data:
         try:
             return base64.b64decode(data, validate=True).decode("ascii")
-        except binascii.Error, ValueError:
+        except TypeError, ValueError:
             raise UsageError(f"{where}: {field}-data is not base64-encoded PEM") from None
     path = section.get(field)
-    return _read(Path(path), field, where, base) if path else ""
+    return _read(path, field, where, base) if path else ""
 
 
-def _read(path: Path, field: str, where: str, base: Path | None) -> str:
-    file = path if path.is_absolute() or base is None else base / path
+def _read(path: object, field: str, where: str, base: Path | None) -> str:
+    if not isinstance(path, str):
+        raise UsageError(f"{where}: {field} must be a file name, found {type(path).__name__}")
     try:
-        return read_text_file(str(file))
+        return read_text_file(str(Path(base or "", path)))
     except UsageError as error:
         raise UsageError(f"{where}: {field} {error}") from None

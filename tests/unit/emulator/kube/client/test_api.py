@@ -360,6 +360,15 @@ users: [{{name: u, user: {{token: t, client-key-data: {key}}}}}]
             " clusters: [{name: c, cluster: {server: nowhere}}]}",
             "needs server: https://HOST:PORT",
         ),
+        *(
+            (
+                "{current-context: x, contexts: [{name: x, context: {cluster: c, user: u}}],"
+                " clusters: [{name: c, cluster: {server: 'https://127.0.0.1'}}],"
+                f" users: [{{name: u, user: {{{field}: 123}}}}]}}",
+                f": {field} ",
+            )
+            for field in ("tokenFile", "client-key", "client-key-data")
+        ),
     ],
 )
 def test_an_invalid_kubeconfig_reports_the_problem_and_the_file(
