@@ -29,8 +29,8 @@ async def serve_batch(
     """Run a batch's requests concurrently; a malformed batch raises StatusError and runs none."""
     if request.method != "POST":
         raise errors.method_not_allowed()
-    if (media := bodies.media_type(request)) != BATCH_TYPE:
-        raise errors.unsupported_media_type(media, (BATCH_TYPE,))
+    if bodies.media_type(request) != BATCH_TYPE:
+        raise errors.unsupported_media_type((BATCH_TYPE,))
     requests = []
     for method, path, media, data in _read(await request.read()):
         headers = CIMultiDict(request.headers)

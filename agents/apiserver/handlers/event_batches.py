@@ -33,7 +33,7 @@ async def create_events(objects: Objects, call: Call, options: WriteOptions) -> 
     """POST of ``{"items": […]}``; StatusError if one of them is wrong."""
     resource = call.resource
     if resource is not EVENT:
-        raise errors.unsupported_media_type(bodies.media_type(call.request), bodies.ACCEPTED)
+        raise errors.unsupported_media_type(bodies.ACCEPTED)
     data = await call.request.read()
     found = items(bodies.decode(data, JSON, resource), "items")
     if not 0 < len(found) <= MAX_EVENTS:

@@ -99,8 +99,8 @@ class Rest:
                 return await self._reads.collection(call, _listing(call))
             case "watch":
                 return await self._reads.watch(call, _listing(call))
-            case "create" | "update" if (media := bodies.media_type(request)) not in _BODY_TYPES:
-                raise errors.unsupported_media_type(media, bodies.ACCEPTED)
+            case "create" | "update" if bodies.media_type(request) not in _BODY_TYPES:
+                raise errors.unsupported_media_type(bodies.ACCEPTED)
             case "create":
                 return await self._create(call, request.decode(CreateOptions).validated())
             case "update":
@@ -167,7 +167,7 @@ def _patch_type(call: Call) -> str:
     has_strategy = bool(resource.schema) or resource.strategy.accepts_strategic_patches
     served = [each for each in PATCH_TYPES if has_strategy or each != STRATEGIC]
     if media not in served:
-        raise errors.unsupported_media_type(media, served)
+        raise errors.unsupported_media_type(served)
     return media
 
 

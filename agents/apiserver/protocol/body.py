@@ -62,12 +62,16 @@ def decode(data: bytes, media: str, kind: ResourceType) -> Any:
         if media == YAML:
             import yaml
 
-            from podwire.emulator.base.files.yamlloader import FastLoader, check_structure
+            from podwire.emulator.base.files.yamlloader import (
+                TAG_ERRORS,
+                FastLoader,
+                check_structure,
+            )
 
             try:
                 check_structure(data, strict.MAX_VALUES)
                 loaded = yaml.load(data, FastLoader)
-            except (yaml.YAMLError, RecursionError, ValueError) as error:
+            except (yaml.YAMLError, RecursionError, *TAG_ERRORS) as error:
                 raise bad_request(f"error converting YAML to JSON: {error}") from None
             return strict.load_json(json.dumps(loaded, default=str).encode())
         if media == JSON:
@@ -75,7 +79,7 @@ def decode(data: bytes, media: str, kind: ResourceType) -> Any:
             return {} if found is None else found  # as in Go
     except strict.DecodeError as error:
         raise bad_request(str(error)) from None
-    raise unsupported_media_type(media, ACCEPTED)
+    raise unsupported_media_type(ACCEPTED)
 
 
 def _nothing(_: Object) -> Sequence[str]:

@@ -23,6 +23,8 @@ from podwire.emulator.base.files.yaml_limits import (
     limited_events,
 )
 
+# What PyYAML raises for a value that does not fit its tag, such as ``!!bool x``.
+TAG_ERRORS: Final = (AttributeError, LookupError, ValueError)
 # (tag, what a plain value of it looks like, how it may begin); the first that fits counts.
 _PLAIN: Final = (
     ("null", r"~|null|Null|NULL|", ["~", "n", "N", ""]),

@@ -10,6 +10,7 @@ import yaml
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.yaml_limits import LimitError
 from podwire.emulator.base.files.yamlloader import (
+    TAG_ERRORS,
     FastLoader,
     FastUniqueLoader,
     Loader,
@@ -49,8 +50,7 @@ def load_yaml(text: str, *, repeated_keys: bool = False) -> list[Any]:
         raise UsageError(_describe(error, text)) from None
     except RecursionError:
         raise YamlTooLargeError("nested too deeply") from None
-    except (AttributeError, ValueError) as error:
-        # A value tagged as a date or a number that is none.
+    except TAG_ERRORS as error:
         raise UsageError(f"invalid value for its YAML type: {error}; put it in quotes") from None
 
 
@@ -60,7 +60,7 @@ def repeated_key(text: str) -> str:
         _load(text, FastUniqueLoader)
     except RepeatedKeyError as error:
         return _describe(error, text)
-    except yaml.YAMLError, RecursionError, AttributeError, ValueError:
+    except (yaml.YAMLError, RecursionError, *TAG_ERRORS):
         pass  # load_yaml reports it
     return ""
 

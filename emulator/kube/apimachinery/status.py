@@ -168,7 +168,7 @@ def not_acceptable(accepted: Sequence[str]) -> StatusError:
     return StatusError(406, "NotAcceptable", text)
 
 
-def unsupported_media_type(got: str, accepted: Sequence[str]) -> StatusError:
+def unsupported_media_type(accepted: Sequence[str]) -> StatusError:
     """415 of a body."""
     text = (
         "the body of the request was in an unknown format - accepted media types include: "

@@ -78,3 +78,9 @@ def test_warnings_are_truncated_as_upstream_does() -> None:
     assert few == [f'299 - "{"x" * 300}"', '299 - "y"']
     many = sent([f"{n:0300}" for n in range(1000)])
     assert many == [f'299 - "{f"{n:0300}"[:256]}"' for n in range(MAX_WARNINGS_CHARS // 256)]
+
+
+@pytest.mark.parametrize("value", ["!!bool x", '!!int ""', "!!timestamp x"])
+def test_a_yaml_value_that_does_not_fit_its_tag_is_a_bad_request(value: str) -> None:
+    with pytest.raises(StatusError, match="error converting YAML to JSON"):
+        decode(f"a: {value}".encode(), YAML, CONFIG_MAP)

@@ -13,7 +13,7 @@ from podwire.cli.main import main
 from podwire.cluster.spec.cluster_file import load_spec
 from podwire.emulator.base.errors import UsageError
 from podwire.emulator.base.files.textfile import decode_text, read_text_file
-from podwire.emulator.base.files.yamltext import load_yaml
+from podwire.emulator.base.files.yamltext import load_yaml, repeated_key
 from podwire.etcd.server import flags
 
 if TYPE_CHECKING:
@@ -91,6 +91,8 @@ def test_an_endless_file_is_rejected() -> None:
             "a: !!timestamp 2024-99-99",
             "invalid value for its YAML type: month must be in 1..12.*; put it in",
         ),
+        ("a: !!bool x", "invalid value for its YAML type"),
+        ('a: !!int ""', "invalid value for its YAML type"),
         ("[" * 600, "nested too deeply"),
     ],
 )
@@ -98,6 +100,7 @@ def test_common_causes_of_invalid_yaml_are_named(text: str, said: str) -> None:
     with pytest.raises(UsageError, match=said) as caught:
         load_yaml(text)
     assert "\n" not in str(caught.value)
+    assert not repeated_key(text)
 
 
 def test_standalone_components_also_name_the_file(
