@@ -44,9 +44,8 @@ def parse_condition(text: str) -> Condition:
             name, _, value = rest.partition("=")
             return lambda obj: _status_of(obj, name) == (value or "True").lower()
         case "jsonpath" if rest:
-            path, close, value = rest.partition("}")
-            wanted = value.removeprefix("=").strip("'\"")
-            return lambda obj: _matches(obj, path + close, wanted)
+            path, wanted = jsonpath.split_condition(rest)
+            return lambda obj: _matches(obj, f"{{{path}}}", wanted)
     raise UsageError(
         f"cannot wait for {text!r}; expected ready, delete, create, condition=NAME, "
         f"jsonpath={{…}} or, for a Service, served"
@@ -58,7 +57,7 @@ def concerns_exit(condition: str) -> bool:
     kind, _, rest = condition.lower().partition("=")
     if kind == "condition":
         return rest.endswith("=false")
-    if rest.endswith(("=running", "=true")):
+    if rest.rpartition("=")[2].strip("'\"") in ("running", "true"):
         return False
     fields = ("phase", "terminated", "ready", "restartcount", "waiting", "laststate")
     return any(field in rest for field in fields)
@@ -176,9 +175,12 @@ def describe_state(obj: Mapping[str, Any]) -> str:
         for each in status.get("conditions") or ()
         if each.get("message") and each.get("status") != "True"
     ]
-    kind, name = str(obj.get("kind")).lower(), (obj.get("metadata") or {}).get("name")
+    metadata = obj.get("metadata") or {}
+    words = [str(obj.get("kind")).lower(), str(metadata.get("name"))]
+    if (namespace := metadata.get("namespace")) and namespace != "default":
+        words += ("-n", namespace)
     summary = "; ".join(dict.fromkeys(found)) or str(dict(status))
-    return f"{printable(summary)} ({Command('kubectl describe', (kind, str(name)))})"
+    return f"{printable(summary)} ({Command('kubectl describe', tuple(words))})"
 
 
 def containers_that_wait(status: Mapping[str, Any]) -> list[str]:

@@ -23,6 +23,11 @@ _STEP: Final = re.compile(
 _FILTER: Final = re.compile(
     r"\?\(\s*@(?P<path>[^=!<>]*?)\s*(?:(?P<operator>==|!=|<=|>=|<|>)\s*(?P<value>.+?))?\s*\)"
 )
+_CONDITION: Final = re.compile(
+    r"""['"]? (?: \{(?P<braced>[^{}]+)\} | (?P<bare>(?:\[[^\]]*\]|[^{}=\['"])+) ) ['"]?
+    (?: = ['"]? (?P<value>[^='"].*?) ['"]* )?""",
+    re.VERBOSE,
+)
 _COMPARE: Final[dict[str, Callable[[Any, Any], bool]]] = {
     "==": lambda left, right: bool(left == right),
     "!=": lambda left, right: bool(left != right),
@@ -52,6 +57,17 @@ def render(template: str, obj: Any) -> str:
 def values(path: str, obj: Any) -> list[Any]:
     """What an expression such as ``.status.podIP`` selects."""
     return _walk(path.strip().removeprefix("$"), [obj])
+
+
+def split_condition(text: str) -> tuple[str, str]:
+    """Return the expression and the value ("": any) of ``wait --for=jsonpath=TEXT``.
+
+    The braces are optional, and quotes that no shell has removed are ignored.  Raises UsageError.
+    """
+    found = _CONDITION.fullmatch(text)
+    if found is None:
+        raise UsageError(f"jsonpath must have the form {{PATH}} or {{PATH}}=VALUE, got {text!r}")
+    return found["braced"] or found["bare"], found["value"] or ""
 
 
 def shown(value: Any) -> str:

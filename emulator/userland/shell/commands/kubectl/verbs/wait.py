@@ -84,9 +84,9 @@ def _is_met(obj: Object | None, what: str) -> bool:
         states = {each["type"].lower(): str(each["status"]).lower() for each in conditions}
         return states.get(name.lower()) == (value or "true").lower()
     if kind == "jsonpath":
-        path, _, value = detail.partition("}")
-        found = [jsonpath.shown(each) for each in jsonpath.values(path.strip("'{"), obj)]
-        return value.strip("='") in found if value.strip("'") else bool(found)
+        path, value = jsonpath.split_condition(detail)
+        found = [jsonpath.shown(each) for each in jsonpath.values(path, obj)]
+        return value in found if value else bool(found)
     raise UsageError(f"unrecognized condition: {what!r}")
 
 
