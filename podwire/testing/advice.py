@@ -44,9 +44,10 @@ async def _advice(error: ApiError, objects: Objects, namespace: str) -> str:
     resource = (await objects.kind(kind)).resource
     where = f" in namespace {namespace!r}" if resource.namespaced else ""
     if error.is_already_exists:
+        option = f", namespace={namespace!r}" if where and namespace != "default" else ""
         return (
             f"(choose another name, or delete the existing object{where}: await "
-            f"cluster.delete('{resource.plural}/{name}'))"
+            f"cluster.delete('{resource.plural}/{name}'{option}))"
         )
     if not error.is_not_found:
         return ""
