@@ -23,7 +23,12 @@ def pod_transport(network: AsyncioNetwork) -> httpx.AsyncHTTPTransport:
     transport = httpx.AsyncHTTPTransport()
     # httpx has no argument for the network backend, but translates the errors of any pool.
     pool = httpcore.AsyncConnectionPool(
-        ssl_context=ssl.create_default_context(), network_backend=_Backend(network)
+        ssl_context=ssl.create_default_context(),
+        network_backend=_Backend(network),
+        # The defaults of httpx, which differ from those of httpcore.
+        max_connections=100,
+        max_keepalive_connections=20,
+        keepalive_expiry=5.0,
     )
     assign("httpx.AsyncHTTPTransport: _pool", transport, pool)
     return transport

@@ -222,3 +222,37 @@ async def test_a_high_priority_pod_preempts_a_low_priority_one(podwire_cluster: 
     await cluster.wait("pod/urgent")
     with pytest.raises(PodwireError, match="patient"):
         await cluster.get("pod/patient")
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=1)
+async def test_httpx_transport_has_the_connection_limit_of_httpx(podwire_cluster: Cluster) -> None:
+    cluster, all_arrived = podwire_cluster, asyncio.Barrier(100)
+
+    async def respond_together(request: web.Request) -> web.Response:
+        await all_arrived.wait()
+        return web.Response()
+
+    app = web.Application()
+    app.router.add_get("/", respond_together)
+    async with (
+        cluster.serve(app, name="shop", port=80),
+        cluster.session(),
+        httpx.AsyncClient(transport=cluster.httpx_transport("client")) as http,
+    ):
+        await asyncio.gather(*(http.get("http://shop/") for _ in range(all_arrived.parties)))
+
+
+@pytest.mark.slow
+@pytest.mark.podwire(time="virtual", nodes=1, dns=False)
+async def test_suggested_commands_name_the_namespace(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    spec = {"nodeSelector": {"no": "node"}, "containers": [{"name": "a", "image": "nginx"}]}
+    await cluster.apply({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop"}})
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "web"}, "spec": spec}
+    await cluster.apply(pod, namespace="shop")
+    with pytest.raises(PodwireError, match=r"delete\('pods/web', namespace='shop'\)"):
+        async with cluster.serve(web.Application(), name="web", port=80, namespace="shop"):
+            pass
+    with pytest.raises(TimeoutError, match="kubectl describe pod web -n shop"):
+        await cluster.wait("pod/web", namespace="shop", timeout=1)
