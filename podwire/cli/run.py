@@ -94,10 +94,10 @@ def run(args: argparse.Namespace) -> int:
 
 
 def _labels(args: argparse.Namespace) -> dict[str, str]:
-    pairs = [label.partition("=") for label in args.label]
-    if wrong := next((key for key, equals, _ in pairs if not (key and equals)), None):
-        raise UsageError(f"--label must have the form KEY=VALUE, got {wrong!r}")
-    return {key: value for key, _, value in pairs} or {LABEL: args.name}
+    for label in args.label:
+        if label.find("=") < 1:
+            raise UsageError(f"--label must have the form KEY=VALUE, got {label!r}")
+    return dict(label.split("=", 1) for label in args.label) or {LABEL: args.name}
 
 
 async def _create(args: argparse.Namespace, labels: dict[str, str]) -> tuple[KubeConfig, str]:
@@ -137,11 +137,11 @@ async def _create_one(client: RestClient, resource: Resource, obj: Object) -> Ob
     try:
         return await client.create(resource, obj)
     except ApiError as error:
-        name = obj["metadata"]["name"]
+        name, namespace = obj["metadata"]["name"], obj["metadata"]["namespace"]
         if error.is_already_exists:
             raise UsageError(
                 f"{resource.kind} {name!r} already exists: choose another name, or delete it with "
-                f"'kubectl delete {resource.kind.lower()} {name}'"
+                f"'kubectl delete {resource.kind.lower()} {name} -n {namespace}'"
             ) from None
         raise UsageError(str(error)) from None
 
