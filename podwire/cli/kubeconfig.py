@@ -17,7 +17,7 @@ from podwire.emulator.kube.manifests.writer.documents import write_yaml
 if TYPE_CHECKING:
     import argparse
 
-_URL: Final = re.compile(r"https://[^/:\s]+(:[0-9]{1,5})?/?")
+_URL: Final = re.compile(r"https://([^/:\s]+|\[[0-9A-Fa-f:.]+\])(:[0-9]{1,5})?/?")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -75,6 +75,8 @@ def complaint(capsys: pytest.CaptureFixture[str], argv: list[str]) -> str:
             ["node", "--name", "node-0", "--wait", "nan"],
             "--wait must be a non-negative number of seconds, got nan",
         ),
+        (["run", "--name", "a", "--label", "=x", "true"], "the form KEY=VALUE, got '=x'"),
+        (["run", "--name", "a", "--label", "", "true"], "the form KEY=VALUE, got ''"),
         (["kubeconfig", "--server", "https://h:1"], "--server requires --raw"),
         (
             ["kubeconfig", "--raw", "--server", "h"],
@@ -108,6 +110,8 @@ def test_kubeconfig_is_printed_for_another_address(
     printed = capsys.readouterr().out
     assert "server: https://127.0.0.1:6443\n" in printed
     assert "tls-server-name: kubernetes\n" in printed
+    assert main(["kubeconfig", "--raw", "--server", "https://[::1]:6443"]) == 0
+    assert "https://[::1]:6443" in capsys.readouterr().out
     assert main(["kubeconfig"]) == 0
     assert capsys.readouterr().out == f"{path}\n"
     assert "10.10.64.101" in path.read_text()
