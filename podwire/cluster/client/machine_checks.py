@@ -75,8 +75,7 @@ def real_programs() -> Iterator[CheckResult]:
     yield CheckResult("user namespaces", True, "allowed")
     yield _host_link()
     yield _ipv6()
-    with tempfile.TemporaryDirectory(dir=_existing_home(), prefix=".doctor-") as folder:
-        yield _tried("overlay mounts", f"in {folder.rpartition('/')[0]}", _overlay_in(folder))
+    yield _overlay()
     with tempfile.TemporaryDirectory() as folder:
         yield _tried("/proc mounts", "allowed", lambda: trials.use_proc(folder))
     yield _users_of_root() if os.getuid() == 0 else _users()
@@ -131,8 +130,14 @@ def _cpu_time() -> CheckResult:
     )
 
 
-def _overlay_in(folder: str) -> Callable[[], None]:
-    return lambda: trials.use_overlay(folder)
+def _overlay() -> CheckResult:
+    what = "overlay mounts"
+    try:
+        scratch = tempfile.TemporaryDirectory(dir=_existing_home(), prefix=".doctor-")
+    except OSError, UsageError:
+        return CheckResult(what, False, "not checked, because the state directory is unusable")
+    with scratch as folder:
+        return _tried(what, f"in {folder.rpartition('/')[0]}", lambda: trials.use_overlay(folder))
 
 
 def _tried(what: str, text: str, work: Callable[[], object]) -> CheckResult:
