@@ -27,7 +27,11 @@ def edit_text(program: str, name: str, data: bytes | None) -> bytes | None:
     ``program`` is the editor that the user typed.  ``data`` is None for a new file.
     """
     chosen = os.environ.get("VISUAL") or os.environ.get("EDITOR")
-    words = shlex.split(chosen) if chosen else []
+    try:
+        words = shlex.split(chosen or "")
+    except ValueError as error:
+        print(f"{program}: invalid editor command {chosen!r}: {error}", file=sys.stderr)
+        return None
     if not words:
         words = [each for each in (program, *EDITORS) if shutil.which(each)][:1]
     if not words:

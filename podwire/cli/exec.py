@@ -103,9 +103,9 @@ async def run_on_node(
                 elif "exit" in item:
                     code = item["exit"]
                 elif "edit" in item:
-                    # The editor handles Ctrl-C while it runs.
+                    # The editor handles Ctrl-C while it runs; it would inherit SIG_IGN.
                     loop.remove_signal_handler(signal.SIGINT)
-                    signal.signal(signal.SIGINT, signal.SIG_IGN)
+                    signal.signal(signal.SIGINT, lambda *_: None)
                     edited = edit_text(item["program"], item["edit"], item["data"])
                     loop.add_signal_handler(signal.SIGINT, to_node.put_nowait, INTERRUPT)
                     to_node.put_nowait({"edited": edited})

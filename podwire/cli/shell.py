@@ -143,17 +143,21 @@ class _Session:
 
     def _edit(self, wanted: EditRequest) -> None:
         """Open text in an editor, which takes over the terminal and Ctrl-C."""
-        before = signal.signal(signal.SIGINT, signal.SIG_IGN)
+        before = signal.signal(signal.SIGINT, self._acknowledge)  # it would inherit SIG_IGN
         try:
             edited = edit_text(wanted["program"], wanted["edit"], wanted["data"])
         finally:
             signal.signal(signal.SIGINT, before)
         self._send({"edited": edited})
 
+    def _acknowledge(self, *_: object) -> None:
+        """Mark a signal as noticed, so that the session's thread does not repeat it."""
+        with contextlib.suppress(BlockingIOError):
+            self._wakeup.recv(64)
+
     def _on_interrupt(self, signum: int, frame: FrameType | None) -> None:
         """Handle Ctrl-C: interrupt the reading of a line, or else the running command."""
-        with contextlib.suppress(BlockingIOError):
-            self._wakeup.recv(64)  # it is noticed
+        self._acknowledge()
         if self._reading:
             self._reading = False
             raise KeyboardInterrupt
@@ -162,8 +166,7 @@ class _Session:
 
     def _on_withdrawal(self, signum: int, frame: FrameType | None) -> None:
         """Cancel the reading of a line that is no longer needed."""
-        with contextlib.suppress(BlockingIOError):
-            self._wakeup.recv(64)
+        self._acknowledge()
         if self._reading and self._is_withdrawn():
             self._reading = False
             raise _WithdrawnError
