@@ -146,8 +146,21 @@ async def remove_nodes(
     if "machines" not in status and all(name in names for name in in_kubernetes):
         raise UsageError("nodes remove: a cluster needs at least one node")
     async with Removal.begin(operator, status, names, force=force) as removal:
-        for name in names:
-            volumes = await removal.drain(name)
-            if warning := await removal.supervisor.remove_node(name, volumes):
-                operator.warn(warning)
-            await removal.finish(name)
+        # Cordoned before their turn, so that evicted pods move only once.
+        waiting = [] if force else list(names[1:])
+        try:
+            for name in waiting:
+                await removal.cordon(name)
+            for name in names:
+                volumes = await removal.drain(name)
+                if warning := await removal.supervisor.remove_node(name, volumes):
+                    operator.warn(warning)
+                waiting = [each for each in waiting if each != name]
+                await removal.finish(name)
+        finally:
+            for entry in status["nodes"]:
+                if entry["name"] in waiting and (node := entry.get("node_name", entry["name"])):
+                    operator.warn(
+                        f"{entry['name']} was not removed, and may be cordoned; "
+                        f"'{suggest('kubectl', 'uncordon', node)}' makes it schedulable"
+                    )

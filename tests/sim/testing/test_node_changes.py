@@ -9,6 +9,7 @@ import pytest
 
 import podwire
 from podwire.cluster.client.node_drain import DELETE_TIMEOUT_S, Removal
+from podwire.cluster.client.scaling import remove_nodes
 from podwire.emulator.base.errors import PodwireError, UsageError
 
 if TYPE_CHECKING:
@@ -103,6 +104,26 @@ def test_faults_limit_changes_as_for_the_command() -> None:
             pass
         await cluster.wait("pod/stuck", "delete", timeout=120)
         await check_cluster(cluster, "node-0", "late")
+
+    run(scenario)
+
+
+def test_all_listed_nodes_are_cordoned_first_and_a_failure_names_them(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    async def scenario(cluster: podwire.Cluster) -> None:
+        async def drain(self: Removal, name: str) -> list[str]:
+            assert (await cluster.get("node/node-2"))["spec"].get("unschedulable")
+            raise PodwireError("cannot drain")
+
+        await cluster.add_node()
+        operator, warnings = cluster._machines.operator(), list[str]()
+        monkeypatch.setattr(Removal, "drain", drain)
+        monkeypatch.setattr(operator, "warn", warnings.append)
+        with pytest.raises(PodwireError, match="cannot drain"):
+            await remove_nodes(operator, await operator.status(), ["node-1", "node-2"], force=False)
+        (warning,) = warnings
+        assert "uncordon node-2'" in warning
 
     run(scenario)
 
