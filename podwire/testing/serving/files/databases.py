@@ -21,12 +21,15 @@ SESSIONS: Final[weakref.WeakKeyDictionary[Session, None]] = weakref.WeakKeyDicti
 
 def _connect(instance: Instance, original: Hook, /, *args: Any, **options: Any) -> Any:
     # Most tests do not use sqlite3, and some interpreters lack it.
-    from podwire.testing.serving.files.sqlite_connection import PARAMETERS, connect
+    from podwire.testing.serving.files.sqlite_connection import connect
 
-    if instance.mounts and (args or "database" in options):
-        options = dict(zip(PARAMETERS, args, strict=False)) | options
-        args, options = (), options | _in_container(instance, options)
-    return connect(original, args, options, SESSIONS)
+    if len(args) + ("database" in options) != 1:
+        return original(*args, **options)  # raises TypeError
+    if args:
+        options["database"] = args[0]
+    if instance.mounts:
+        options |= _in_container(instance, options)
+    return connect(original, options, SESSIONS)
 
 
 def _in_container(instance: Instance, options: dict[str, Any]) -> dict[str, Any]:

@@ -14,11 +14,6 @@ if TYPE_CHECKING:
 
     from podwire.testing.patches.installer import Hook
 
-# The positional parameters of ``sqlite3.connect``.
-PARAMETERS: Final = (
-    *("database", "timeout", "detect_types", "isolation_level", "check_same_thread", "factory"),
-    *("cached_statements", "uri"),
-)
 DEFAULT_TIMEOUT_S: Final = 5.0
 # The methods that configure a connection, and the other ones that need its database to be open.
 SETTERS: Final = (
@@ -30,18 +25,15 @@ OTHER_METHODS: Final = ("backup", "serialize", "getlimit", "getconfig")
 
 
 def connect(
-    original: Hook,
-    args: tuple[Any, ...],
-    options: dict[str, Any],
-    sessions: MutableMapping[Session, None],
+    original: Hook, options: dict[str, Any], sessions: MutableMapping[Session, None]
 ) -> Any:
     """Open a connection as ``sqlite3.connect`` does, and add its session to ``sessions``."""
-    named = dict(zip(PARAMETERS, args, strict=False)) | options
+    named = dict(options)
     factory = named.pop("factory", sqlite3.Connection)
     timeout_s = named.get("timeout", DEFAULT_TIMEOUT_S)
     is_subclass = isinstance(factory, type) and issubclass(factory, sqlite3.Connection)
-    if not is_subclass or "database" not in named or not isinstance(timeout_s, int | float):
-        return original(*args, **options)
+    if not is_subclass or not isinstance(timeout_s, int | float):
+        return original(**options)
     checks_thread = bool(named.get("check_same_thread", True))
     named["check_same_thread"] = False
     others = {name: value for name, value in named.items() if name != "database"}

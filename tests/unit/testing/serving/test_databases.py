@@ -90,7 +90,9 @@ def test_a_factory_keeps_its_methods(start: Start) -> None:
             return super().cursor(factory)
 
     pod = start("one")
-    with contextlib.closing(pod(sqlite3.connect, ":memory:", 2, factory=Custom)) as database:
+    with contextlib.closing(
+        pod(sqlite3.connect, ":memory:", timeout=2, factory=Custom)
+    ) as database:
         assert isinstance(database, Custom)
         assert database.cursor().execute("select 'a'").fetchall() == [("A",)]
         assert database.execute("PRAGMA busy_timeout").fetchall() == [(2000,)]
@@ -133,3 +135,13 @@ def test_a_repeated_executemany_inserts_each_row_once(
 def test_a_script_is_split_only_between_statements() -> None:
     parts = ["SELECT ';';", "CREATE TRIGGER a AFTER INSERT ON t BEGIN SELECT 1; END;", " -- a;b"]
     assert list(statements_of("".join(parts))) == parts
+
+
+def test_connect_takes_one_positional_argument(start: Start, tmp_path: Path) -> None:
+    pod, path = start("one"), tmp_path / "db"
+    module: Any = sqlite3
+    with pytest.raises(TypeError, match="positional"):
+        pod(lambda: module.connect(path, 5))
+    with pytest.raises(TypeError, match="database"):
+        pod(lambda: module.connect(path, database=path))
+    pod(lambda: module.connect(database=path, timeout=5).close())
