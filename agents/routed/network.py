@@ -42,7 +42,9 @@ class RoutedNetwork(Network):
     def read(cls, fields: Fields, pod_cidr: Prefix) -> Self:
         """Read ``subnetLen``, and the protocol's own settings."""
         settings = {name: _setting(fields, name, value) for name, value in cls.defaults.items()}
-        return cls(pod_cidr, fields.number("subnetLen", 24, pod_cidr.length, 30), settings)
+        # Stored clusters rely on /24 wherever that fits; a smaller podCIDR is divided into four.
+        default = 24 if pod_cidr.length <= 24 else min(30, pod_cidr.length + 2)
+        return cls(pod_cidr, fields.number("subnetLen", default, pod_cidr.length, 30), settings)
 
     def stored_fields(self) -> Mapping[str, object]:
         """The length of the subnets that the nodes have."""

@@ -123,6 +123,14 @@ def test_a_cluster_is_listed_without_its_file(tmp_path, monkeypatch, capsys):
     assert "move the file back" in capsys.readouterr().err
 
 
+@pytest.mark.parametrize(("length", "subnet_len"), [(16, 24), (23, 24), (25, 27)])
+def test_the_default_subnet_fits_into_the_pod_cidr(tmp_path, length, subnet_len):
+    file = tmp_path / "mine.py"
+    file.write_text(HEAD + " pass")
+    text = f"nodes: 2\nnetwork: {{podCIDR: 10.244.0.0/{length}}}"
+    assert load(file, text).subnet_len == subnet_len
+
+
 def test_a_file_can_define_a_whole_network():
     network = load(ROOT / "examples/own-network/static_routes.py", "network: {subnetLen: 25}")
     assert network.subnet_len == 25
