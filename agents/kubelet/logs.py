@@ -208,7 +208,7 @@ async def read_log(log: ContainerLog, options: LogOptions, clock: Clock) -> Asyn
     oldest = stamp(clock.time() - options.since_s).encode() if options.since_s else b""
     mark = log.mark()
     written = log.position
-    entries = b"".join([_read(path) for path in log.files()]).splitlines(keepends=True)
+    entries = _entries(b"".join([_read(path) for path in log.files()]))
     if options.tail_lines is not None:
         entries = entries[len(entries) - min(options.tail_lines, len(entries)) :]
     text = b"".join(_shown(entry, options, oldest) for entry in entries)
@@ -222,7 +222,7 @@ async def read_log(log: ContainerLog, options: LogOptions, clock: Clock) -> Asyn
             await mark.wait()
         mark = log.mark()
         data, written = log.since(written), log.position
-        text = b"".join(_shown(entry, options, oldest) for entry in data.splitlines(keepends=True))
+        text = b"".join(_shown(entry, options, oldest) for entry in _entries(data))
         if left is not None:
             text = text[:left]
             left -= len(text)
@@ -236,7 +236,7 @@ def last_output(log: ContainerLog, lines: int) -> bytes:
     """The last lines that a container has written."""
     found: list[bytes] = []
     for path in reversed(log.files()):
-        found = _read(path).splitlines(keepends=True)[-lines:] + found
+        found = _entries(_read(path))[-lines:] + found
         if len(found) >= lines:
             break
     return b"".join(_shown(entry, LogOptions(), b"") for entry in found[-lines:])
@@ -261,6 +261,11 @@ def last_line(log: ContainerLog) -> tuple[str, float]:
     except OSError, ValueError:  # it is missing, empty or damaged
         return "", 0.0
     return text.strip()[:MAX_LAST_LINE_BYTES].decode(errors="replace"), written.timestamp()
+
+
+def _entries(data: bytes) -> list[bytes]:
+    """Split after each newline; ``splitlines`` would also split at a carriage return."""
+    return io.BytesIO(data).readlines()
 
 
 def _shown(entry: bytes, options: LogOptions, oldest: bytes) -> bytes:

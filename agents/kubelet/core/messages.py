@@ -5,6 +5,7 @@ Sources: kubernetes, pkg/kubelet/kuberuntime/kuberuntime_container.go and kubele
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 # The end of the file that counts, and what the messages of all containers of a pod have together.
@@ -21,6 +22,6 @@ def termination_message(written: bytes, log: bytes, containers: int) -> str:
     ``written`` is its file, ``log`` its output if that may take the place of an empty file, and
     ``containers`` how many the pod has.
     """
-    lines = log.splitlines(keepends=True)[-MAX_LOG_LINES:]
-    message = written[-MAX_MESSAGE_BYTES:] or b"".join(lines)[-MAX_LOG_BYTES:]
+    lines = re.findall(rb".*\n|.+", log[-MAX_LOG_BYTES:])[-MAX_LOG_LINES:]
+    message = written[-MAX_MESSAGE_BYTES:] or b"".join(lines)
     return message[: MAX_POD_BYTES // max(1, containers)].decode("utf-8", "replace")

@@ -49,6 +49,11 @@ def test_the_log_is_the_message_only_if_the_file_is_empty() -> None:
     assert termination_message(b"", b"one\ntwo\n", containers=1) == "one\ntwo\n"
 
 
+def test_carriage_returns_do_not_count_as_lines_of_the_message() -> None:
+    progress = "start\n" + "working\r" * 100 + "failed\n"
+    assert termination_message(b"", progress.encode(), containers=1) == progress
+
+
 def test_the_containers_of_a_pod_share_12_kib_of_messages() -> None:
     for containers, length in ((1, 4096), (3, 4096), (4, 3072)):
         assert len(termination_message(b"x" * 5000, b"", containers)) == length
