@@ -10,7 +10,6 @@ if TYPE_CHECKING:
     from podwire.emulator.userland.shell.context import ShellContext
 
 FORM: Final = "application/x-www-form-urlencoded"
-JSON: Final = "application/json"
 # What ``-d @file`` leaves out.
 _LINE_ENDS: Final = b"\r\n\0"
 
@@ -51,7 +50,7 @@ async def posted(ctx: ShellContext, given: list[tuple[str, str]], *, warns: bool
                 what = f'Couldn\'t read data from file "{error}", this makes an empty POST.'
                 ctx.err(f"Warning: {what}\n")
     is_json = any(option == "--json" for option, _ in given)
-    return Body((b"" if is_json else b"&").join(parts), JSON if is_json else FORM)
+    return Body((b"" if is_json else b"&").join(parts), FORM)
 
 
 async def _part(ctx: ShellContext, option: str, text: str) -> bytes:

@@ -119,6 +119,10 @@ def parse_options(argv: list[str]) -> Options:
             options.version = int(name[-1])
         elif name in ("output", "remote-name"):
             options.outputs.append(value if name == "output" else None)
+    if args.values("json"):
+        given = {re.split("[:;]", header)[0].lower() for header in options.headers}
+        defaults = (name for name in ("Content-Type", "Accept") if name.lower() not in given)
+        options.headers += [f"{name}: application/json" for name in defaults]
     if not options.on("globoff") and any(map(_GLOB.search, options.urls)):
         raise UsageError("curl: URL globbing is not emulated; -g sends the URL as it is\n")
     return options

@@ -7,6 +7,7 @@ import contextlib
 import posixpath
 import ssl
 import zlib
+from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, Any, Final
 
@@ -17,7 +18,6 @@ from podwire.emulator.net.addr import join_host_port
 from podwire.emulator.userland.shell.commands.http.credentials import CurlCredentials
 from podwire.emulator.userland.shell.commands.http.curl_addresses import addresses_of, sources_of
 from podwire.emulator.userland.shell.commands.http.curl_body import (
-    JSON,
     Body,
     FileError,
     form,
@@ -110,6 +110,10 @@ async def perform(ctx: ShellContext, options: Options, transfer: Transfer) -> No
         transfer.redirects += 1
         transfer.redirect_s = elapsed_s(ctx, transfer)
         url_text = transfer.url = curl_redirect(resolved(url_text, location))
+        # A POST becomes a GET after 301 to 303, an upload only after 303, but the method of -X
+        # stays.  The query of -G belongs to the first URL.
+        if options.on("get") or transfer.status in ((303,) if options.upload else (301, 302, 303)):
+            options = replace(options, data=[], form=[], upload="")
 
 
 async def _one(
@@ -179,7 +183,7 @@ async def _send_and_receive(
     if options.on("get") and body.data:
         target += ("&" if "?" in target else "?") + to_text(body.data)
         body = Body(b"")
-    if options.upload and target.endswith("/"):
+    if options.upload and target.endswith("/") and not transfer.redirects:
         target += posixpath.basename(options.upload)
     method, headers = _request(ctx, options, url, body, credentials)
     version = "1.0" if options.on("http1.0") else "1.1"
@@ -350,7 +354,7 @@ def _request(
         ("Authorization", credentials.authorization),
         ("Range", f"bytes={options.range}" if options.range else ""),
         ("User-Agent", options.agent or user_agent(ctx)),
-        ("Accept", JSON if body.type == JSON else "*/*"),
+        ("Accept", "*/*"),
         ("Accept-Encoding", "deflate, gzip" if options.on("compressed") else ""),
         ("Referer", options.referer),
         ("Cookie", options.cookie),

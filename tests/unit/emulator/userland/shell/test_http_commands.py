@@ -392,6 +392,47 @@ async def test_only_a_redirect_leads_elsewhere() -> None:
         assert asked == [0]
 
 
+@pytest.mark.parametrize(
+    ("options", "statuses", "last_request"),
+    [
+        ("-d a=b", "301", "GET /"),
+        ("-d a=b", "302", "GET /"),
+        ("-d a=b", "303/307", "GET /"),
+        ("-d a=b", "307/308", "POST / application/x-www-form-urlencoded a=b"),
+        ("-X POST -d a=b", "301", "POST /"),
+        ("-X PUT -d a=b", "303", "PUT /"),
+        ("-F a=b", "301", "GET /"),
+        ("--json {}", "301", "GET / application/json"),
+        ("-T /tmp/file", "301", "PUT / up"),
+        ("-T /tmp/file", "303", "GET /"),
+        ("-G -d a=b", "307", "GET /"),
+        ("-I", "303", "HEAD /"),
+    ],
+)
+async def test_a_redirect_changes_the_method_and_body_as_in_curl(
+    options: str, statuses: str, last_request: str
+) -> None:
+    requests: list[str] = []
+    pending = statuses.split("/")
+
+    async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        head = (await reader.readuntil(b"\r\n\r\n")).decode()
+        length = re.search(r"Content-Length: (\d+)", head)
+        body = (await reader.readexactly(int(length[1]) if length else 0)).decode()
+        content_type = re.findall(r"Content-Type: (\S+)", head)
+        requests.append(" ".join([*head.split()[:2], *content_type, body]).strip())
+        status = pending.pop(0) if pending else "200"
+        writer.write(f"HTTP/1.1 {status} X\r\nLocation: /\r\nContent-Length: 0\r\n\r\n".encode())
+        writer.close()
+
+    pod = Pod("nginx:1.7.9")
+    pod.files.write("/tmp/file", b"up")
+    async with await asyncio.start_server(serve, "127.0.0.1", 0) as server:
+        url = f"127.0.0.1:{server.sockets[0].getsockname()[1]}/first"
+        assert (await pod.run("curl", "-sL", *options.split(), url))[0] == 0
+    assert requests[-1] == last_request
+
+
 @contextlib.asynccontextmanager
 async def recording_logins() -> AsyncIterator[tuple[str, list[str | None]]]:
     """Yield a server's authority and the Basic login of each request.
