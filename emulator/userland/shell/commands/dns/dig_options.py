@@ -118,7 +118,7 @@ def parse(words: list[str]) -> list[Options]:
                 case "c":
                     common.warnings.append(f";; Warning, ignoring invalid class {value}")
                 case "u" if not value:
-                    common.microseconds = True
+                    current.microseconds = True
                 case "4" | "6" if not value:
                     select_version(common.settings, letter)
                 case "r" | "m" if not value:
@@ -137,6 +137,7 @@ def parse(words: list[str]) -> list[Options]:
         found.append(common.about(".", common.type or dns.rdatatype.NS))
     for each in found:
         each.settings.version = common.settings.version
+        each.settings.port = common.settings.port
     return found
 
 

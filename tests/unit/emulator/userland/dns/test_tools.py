@@ -12,6 +12,7 @@ import pytest
 
 from podwire.emulator.userland.dns.listener import DnsListener
 from podwire.emulator.userland.images.table import default_registry
+from podwire.emulator.userland.shell.commands.dns.dig_options import parse
 from podwire.emulator.userland.shell.commands.table import image_commands
 from podwire.emulator.userland.shell.context import Buffer
 from podwire.emulator.userland.shell.files import MemoryFiles
@@ -66,6 +67,15 @@ async def test_output_is_that_of_the_real_tool(command: str, output: str, status
     finally:
         listener.close()
     assert (masked(said.text), code) == (masked(output), int(status))
+
+
+@pytest.mark.parametrize("line", ["-p 5353 web db", "web db -p 5353", "-p 54 web -p 5353 db"])
+def test_the_last_port_of_dig_applies_to_all_queries(line: str) -> None:
+    assert [query.settings.port for query in parse(line.split())] == [5353, 5353]
+
+
+def test_microseconds_after_a_name_apply_to_that_query() -> None:
+    assert [query.microseconds for query in parse(["web", "-u", "db"])] == [True, False]
 
 
 async def test_old_busybox_queries_the_whole_search_list() -> None:
