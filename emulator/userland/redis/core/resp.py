@@ -27,8 +27,8 @@ MAX_WORDS: Final = 1024 * 1024
 # What waits to be sent to one client.  Redis has no limit for usual clients, and 256 MB for
 # replicas; here a list of names could ask for the same long value a million times.
 MAX_REPLY_BYTES: Final = 64 * 1024 * 1024
-# Numbers of up to 18 digits fit into 64 bits.
-_MAX_DIGITS: Final = 18
+# The digits of the largest 64-bit integer.
+_MAX_DIGITS: Final = 19
 
 
 class ReplyTooLongError(PeerError):
@@ -213,7 +213,10 @@ def _quoted(line: bytes, at: int, quote: bytes, word: bytearray) -> int:
 def _length(text: bytes) -> int | None:
     """A decimal number of the protocol, None if it is none."""
     digits = text[1:] if text[:1] == b"-" else text
-    return int(text) if digits.isdigit() and len(digits) <= _MAX_DIGITS else None
+    if not digits.isdigit() or len(digits) > _MAX_DIGITS:
+        return None
+    number = int(text)
+    return number if -(2**63) <= number < 2**63 else None
 
 
 class RequestParser:

@@ -81,6 +81,15 @@ def test_replies_are_read_as_they_were_written(protocol: int) -> None:
     assert parser.next() == ([b"a", 1],)
 
 
+@pytest.mark.parametrize("number", [10**18, 2**63 - 1, -(2**63)])
+def test_an_integer_reply_has_up_to_64_bits(number: int) -> None:
+    parser = ReplyParser()
+    parser.feed(b":%d\r\n:%d\r\n" % (number, 2**63))
+    assert parser.next() == (number,)
+    with pytest.raises(ProtocolError):
+        parser.next()
+
+
 @given(st.dictionaries(TEXTS, st.tuples(VALUES, st.none() | st.integers(0, 2**62)), min_size=1))
 def test_a_file_round_trips_the_data(data: dict[bytes, tuple[Value, int | None]]) -> None:
     db = Database(5)
