@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final
 
+from podwire.emulator.userland.nginx.core.syntax import condition_words
 from podwire.emulator.userland.nginx.core.template import pattern, template
 from podwire.emulator.userland.nginx.core.uri import escaped_word
 
@@ -95,9 +96,9 @@ class Rewriter:
     def _holds(self, directive: Directive) -> bool:
         """The condition of an ``if``."""
         visit = self._visit
-        subject, *rest = " ".join(directive.args)[1:-1].strip().split(" ", 2)
+        subject, *rest = condition_words(directive)
         if subject.lstrip("!").startswith("-"):
-            path, files = visit.fill(" ".join(rest)), visit.site.files
+            path, files = visit.fill(rest[0]), visit.site.files
             found = files.is_dir(path) if subject.endswith("d") else files.exists(path)
             if subject.endswith("f"):
                 found = found and not files.is_dir(path)

@@ -68,6 +68,20 @@ class Directive(NamedTuple):
         return ConfigError(f"{text} in {_place(self.file, self.line)}")
 
 
+def condition_words(directive: Directive) -> list[str]:
+    """Return the arguments of an ``if`` without the parentheses; raises ConfigError."""
+    words = list(directive.args)
+    if not words[0].startswith("("):
+        raise directive.error(f'invalid condition "{words[0]}"')
+    if not words[-1].endswith(")"):
+        raise directive.error(f'invalid condition "{words[-1]}"')
+    words[:1] = [] if words[0] == "(" else [words[0][1:]]
+    if words == [")"]:
+        raise directive.error('invalid condition ")"')
+    words[-1:] = [] if words[-1] == ")" else [words[-1][:-1]]
+    return words
+
+
 def _place(file: str, line: int) -> str:
     return file if file == COMMAND_LINE else f"{file}:{line}"
 

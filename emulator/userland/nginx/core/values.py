@@ -12,7 +12,7 @@ from podwire.emulator.userland.nginx.core.config import Config, Name, host_and_p
 from podwire.emulator.userland.nginx.core.memory import Zones
 from podwire.emulator.userland.nginx.core.resolver import parse_resolver
 from podwire.emulator.userland.nginx.core.scope import Location, Scope
-from podwire.emulator.userland.nginx.core.syntax import ConfigError, Directive
+from podwire.emulator.userland.nginx.core.syntax import ConfigError, Directive, condition_words
 from podwire.emulator.userland.nginx.core.template import pattern, template
 from podwire.emulator.userland.nginx.core.variables import is_known
 
@@ -216,18 +216,13 @@ class Values:
                 raise directive.error(f'value "{code}" must be between 300 and 599')
 
     def _if(self, scope: Scope, directive: Directive) -> None:
-        words = " ".join(directive.args)
-        if not (words.startswith("(") and words.endswith(")")):
-            raise directive.error(f'invalid condition "{directive.args[0]}"')
-        subject, *rest = words[1:-1].strip().split(" ", 2)
-        if re.fullmatch(r"!?-[fdex]", subject):
-            self.use(directive, " ".join(rest))
-        elif not re.fullmatch(r"\$\w+", subject):
+        subject, *rest = condition_words(directive)
+        if re.fullmatch(r"!?-[fdex]", subject) and len(rest) == 1:
+            self.use(directive, rest[0])
+        elif not re.fullmatch(r"\$\w+", subject) or len(rest) not in (0, 2):
             raise directive.error(f'invalid condition "{subject}"')
         else:
             self._used[subject[1:]] = None
-            if rest and (len(rest) != 2 or " " in rest[1]):
-                raise directive.error(f'invalid condition "{subject}"')
             if rest and rest[0] in ("~", "~*", "!~", "!~*"):
                 self.regex(directive, rest[1], ignore_case="*" in rest[0])
             elif rest and rest[0] not in ("=", "!="):
