@@ -29,3 +29,15 @@ def test_advice_for_a_url_and_the_history_of_a_deployment() -> None:
             assert "nginx:1.27\n" in history.stdout
 
     simulate(scenario)
+
+
+def test_a_timeout_without_a_unit_is_rejected_before_any_change() -> None:
+    async def scenario(_: object) -> None:
+        async with cluster() as (_, shell):
+            await shell("kubectl create deployment shop --image=nginx:1.27")
+            for command in ("rollout status deploy/shop", "drain -l kubernetes.io/os=linux"):
+                done = await shell(f"kubectl {command} --timeout=60")
+                assert 'invalid argument "60" for "--timeout" flag' in done.stderr
+                assert not done.stdout
+
+    simulate(scenario)

@@ -6,7 +6,6 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.client.errors import ApiError
 from podwire.emulator.kube.client.resource import PODS
@@ -31,6 +30,7 @@ async def cordon(kube: Session) -> int:
     names = [word.removeprefix("node/").removeprefix("nodes/") for word in kube.args.words]
     if not names and not kube.args.on("all") and "selector" not in kube.args.options:
         raise UsageError(f"USAGE: {VERB.usage}")
+    limit_s = kube.args.duration_s("timeout", 0)
     wanted, status = kube.verb != "uncordon", 0
     for kind, node in await read_selected(kube, ["nodes", *names]):
         name = node["metadata"]["name"]
@@ -42,11 +42,11 @@ async def cordon(kube: Session) -> int:
         kube.ctx.out(kube.release.done("node", name, done))
         await kube.ctx.stdout.drain()
         if kube.verb == "drain":
-            status = await _drain(kube, name) or status
+            status = await _drain(kube, name, limit_s) or status
     return status
 
 
-async def _drain(kube: Session, node: str) -> int:
+async def _drain(kube: Session, node: str, limit_s: float) -> int:
     listed = await kube.list_objects(PODS, "", fields=f"spec.nodeName={node}")
     pods, refusals, warnings = _evicted(kube, listed)
     if refusals:
@@ -59,9 +59,8 @@ async def _drain(kube: Session, node: str) -> int:
     if warnings:
         kube.ctx.err(f"Warning: {'; '.join(warnings)}\n")
     kind = find(await kube.kinds(), "pods")
-    limit = parse_duration_s(kube.args.text("timeout") or "0")
     try:
-        async with asyncio.timeout(limit or None), asyncio.TaskGroup() as group:
+        async with asyncio.timeout(limit_s or None), asyncio.TaskGroup() as group:
             for pod in pods:
                 group.create_task(_evict(kube, kind, pod), name="kubectl.evict")
     except TimeoutError:

@@ -6,7 +6,6 @@ import asyncio
 from typing import TYPE_CHECKING, Final
 
 from podwire.emulator.base.errors import UsageError
-from podwire.emulator.base.go.durations import parse_duration_s
 from podwire.emulator.base.go.pflags import Option
 from podwire.emulator.kube.apimachinery.labels import format_label_selector
 from podwire.emulator.kube.apimachinery.objects import dig
@@ -54,7 +53,7 @@ async def rollout(kube: Session) -> int:
 
 async def _status(kube: Session, kind: Kind, obj: Object) -> int:
     """Report what is missing, each time that changes, until the rollout is complete."""
-    limit = parse_duration_s(kube.args.text("timeout") or "0")
+    limit = kube.args.duration_s("timeout", 0)
     path = kind.path_of(obj)
     message = ""
     try:
