@@ -61,7 +61,6 @@ class ClientStream:
         self._waiter: asyncio.Future[None] | None = None
         # False while the call runs; then True for the status OK, or else the error.
         self._ended: EtcdError | bool = False
-        self.status: tuple[Code, str] | None = None
         # The headers with the authentication token, if any.
         self.token: tuple[Header, ...] = ()
 

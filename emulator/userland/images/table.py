@@ -103,8 +103,3 @@ def print_all(others: Sequence[tuple[str, str]] = ()) -> int:
     for problem in installed.problems:
         print(problem, file=sys.stderr)
     return int(bool(installed.problems))
-
-
-# ``python -m podwire.emulator.userland.images.table`` is the older name of ``podwire images``.
-if __name__ == "__main__":
-    sys.exit(print_all())

@@ -21,7 +21,6 @@ if TYPE_CHECKING:
     from markdown_it.rules_core import StateCore
 
 SHELL_LANGUAGES: Final = frozenset(("sh", "bash", "shell", "zsh"))
-WEB_URL: Final = re.compile(r"https?://", re.IGNORECASE)
 # A path without a scheme or a host.
 IMAGE_FILE: Final = re.compile(r"[\w%.-][\w%./-]*\.(png|jpe?g|gif|svg|webp)", re.IGNORECASE)
 _LINK: Final = re.compile(r"https?://|mailto:|#", re.IGNORECASE)

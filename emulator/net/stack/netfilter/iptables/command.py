@@ -308,7 +308,7 @@ class CommandParser:
         if letter in "nx0":
             self._listing.add(letter)
             return
-        if letter in "sdpiojgc" and letter != "m":
+        if letter in "sdpiojgc":
             self._once("j" if letter == "g" else letter)
         match letter:
             case "s":

@@ -66,8 +66,7 @@ async def httping(ctx: ShellContext, argv: list[str]) -> int:
         if took is not None:
             times.append(took)
         await ctx.stdout.drain()
-        if not await wait_for_event(ctx.interrupt, wanted.interval_s):
-            continue
+        await wait_for_event(ctx.interrupt, wanted.interval_s)
     shown = f"{url.scheme}://{url.authority}{url.target}"
     elapsed = round((ctx.clock.monotonic() - began) * 1000)
     ctx.out(
