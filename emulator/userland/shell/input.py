@@ -112,24 +112,33 @@ class FileReader(asyncio.StreamReader):
 
 
 async def input_lines(
-    ctx: ShellContext, names: Sequence[str], tool: str, out: BatchedOutput | None = None
+    ctx: ShellContext,
+    names: Sequence[str],
+    tool: str,
+    out: BatchedOutput | None = None,
+    *,
+    joins_files: bool = False,
 ) -> AsyncIterator[str]:
     """Yield the lines of the input, without line ends, as soon as they arrive.
 
     A line of more than MAX_LINE_BYTES comes in parts.  ``out`` is drained before each wait.
+    The end of a file ends its last line, unless ``joins_files`` is set.
     """
-    rest = b""
-    async for data in read_input(ctx, names, tool):
-        *lines, rest = (rest + data).split(b"\n")
-        for line in lines:
-            yield line.decode("utf-8", "replace")
-        if len(rest) > MAX_LINE_BYTES:
+    status = 0
+    for group in [names] if joins_files or not names else [[name] for name in names]:
+        rest = b""
+        async for data in read_input(ctx, group, tool):
+            *lines, rest = (rest + data).split(b"\n")
+            for line in lines:
+                yield line.decode("utf-8", "replace")
+            if len(rest) > MAX_LINE_BYTES:
+                yield rest.decode("utf-8", "replace")
+                rest = b""
+            if out is not None:
+                await out.drain()
+        if rest:
             yield rest.decode("utf-8", "replace")
-            rest = b""
-        if out is not None:
-            await out.drain()
-    if rest:
-        yield rest.decode("utf-8", "replace")
+        status = ctx.status = status or ctx.status
 
 
 async def all_lines(ctx: ShellContext, names: Sequence[str], tool: str) -> list[str]:

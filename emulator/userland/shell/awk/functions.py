@@ -121,7 +121,9 @@ async def _gensub(machine: Machine, arguments: Sequence[Expression]) -> Value:
         def part(each: re.Match[str]) -> str:
             if each[0] == "&":
                 return found[0]
-            return (found[int(each[1])] or "") if each[1].isdigit() else each[1]
+            if not "0" <= each[1] <= "9":
+                return each[1]
+            return (found[int(each[1])] or "") if int(each[1]) <= len(found.groups()) else ""
 
         return re.sub(r"\\(.)|&", part, replacement)
 

@@ -96,13 +96,13 @@ def format_text(template: str, values: Sequence[Value]) -> str:
         value = take()
         if kind == "s":
             return f"%{flags}{size}s" % to_text(value)
-        if kind == "c":
-            is_code = isinstance(value, float)
-            shown = chr(int(value) % 0x110000) if is_code else str(value)[:1]
-            return f"%{flags}{width}s" % shown
         number = to_number(value)
+        whole = int(number) if abs(number) < 1e300 else 0
+        if kind == "c":
+            # A surrogate has no encoding, and becomes a question mark.
+            coded = chr(whole % 0x110000).encode(errors="replace").decode()
+            return f"%{flags}{width}s" % (coded if _is_number(value) else str(value)[:1])
         if kind in "dixXou":
-            whole = int(number) if abs(number) < 1e300 else 0
             return f"%{flags}{size}{'d' if kind in 'iu' else kind}" % whole
         if kind in "eEfFgG":
             return f"%{flags}{size}{kind}" % number

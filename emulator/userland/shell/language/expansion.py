@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 import re
 from functools import lru_cache
+from itertools import pairwise, product
 from typing import TYPE_CHECKING, Final, TypeGuard
 
 from podwire.emulator.base.errors import UsageError
@@ -35,10 +37,10 @@ _BLANK: Final = 2
 _SEPARATOR: Final = 3
 _Piece = tuple[int, str]
 _END_OF_FIELD: Final = (_BLANK, "")
-_BRACES = re.compile(r"\{([^{}\s]*)\}")
 _RANGE = re.compile(r"(-?\d{1,9})\.\.(-?\d{1,9})(?:\.\.-?(\d{1,9}))?|([a-zA-Z])\.\.([a-zA-Z])")
 # The limit of the words that ``{1..N}`` becomes.
 MAX_BRACE_WORDS: Final = 100_000
+_MAX_BRACE_DEPTH: Final = 20
 
 
 class Expander:
@@ -97,23 +99,12 @@ class Expander:
         """``{1..3}`` and ``{a,b}`` of bash; other shells leave them as they are."""
         if not self._ctx.has_bash:
             return [word]
+        choices: list[list[Part]] = [[part] for part in word]
         for index, part in enumerate(word):
-            if not isinstance(part, Text) or part.quoted:
-                continue
-            for found in _BRACES.finditer(part.text):
-                if choices := _choices(found[1]):
-                    before = (*word[:index], Text(part.text[: found.start()], False))
-                    rests = self._braces(
-                        (Text(part.text[found.end() :], False), *word[index + 1 :])
-                    )
-                    if len(choices) * len(rests) > MAX_BRACE_WORDS:
-                        raise UsageError(f"brace expansion to more than {MAX_BRACE_WORDS} words")
-                    return [
-                        (*before, Text(choice, False), *rest)
-                        for choice in choices
-                        for rest in rests
-                    ]
-        return [word]
+            if isinstance(part, Text) and not part.quoted and "{" in part.text:
+                choices[index] = [Text(each, False) for each in _expand_braces(part.text)]
+        _check_brace_words(math.prod(map(len, choices)))
+        return list(product(*choices))
 
     async def _fields(self, word: Word) -> list[str]:
         fields: list[str] = []
@@ -354,18 +345,52 @@ def _slice(value: str, start: int, length: int | None) -> str:
     return value[begin : begin + length] if length >= 0 else value[begin:length]
 
 
-def _choices(text: str) -> list[str]:
-    """The expansion of the text within braces; nothing if the braces have no meaning."""
+def _check_brace_words(count: int) -> None:
+    if count > MAX_BRACE_WORDS:
+        raise UsageError(f"brace expansion to more than {MAX_BRACE_WORDS} words")
+
+
+def _expand_braces(text: str, depth: int = 0) -> list[str]:
+    """Expand the lists and ranges in a text, from left to right and from the outside in."""
+    if depth > _MAX_BRACE_DEPTH:
+        raise UsageError(f"more than {_MAX_BRACE_DEPTH} nested braces")
+    # For each pair of braces, the positions of both and of the commas directly within them.
+    opened: list[list[int]] = []
+    closed: list[list[int]] = []
+    for at, character in enumerate(text):
+        if character == "{":
+            opened.append([at])
+        elif opened and character in ",}":
+            opened[-1].append(at)
+            if character == "}":
+                closed.append(opened.pop())
+    words, end = [""], 0
+    for marks in sorted(closed):
+        if marks[0] < end:
+            continue
+        items = [text[left + 1 : right] for left, right in pairwise(marks)]
+        choices = _range(items[0]) if len(items) == 1 else []
+        for item in items if len(items) > 1 else ():
+            choices += _expand_braces(item, depth + 1)
+            _check_brace_words(len(choices))
+        if choices:
+            _check_brace_words(len(words) * len(choices))
+            words = [word + text[end : marks[0]] + each for word in words for each in choices]
+            end = marks[-1] + 1
+    return [word + text[end:] for word in words]
+
+
+def _range(text: str) -> list[str]:
+    """Expand a range such as ``1..3``; return nothing for any other text."""
     found = _RANGE.fullmatch(text)
     if found is None:
-        return text.split(",") if "," in text else []
+        return []
     if found[4]:
         first, last, step = ord(found[4]), ord(found[5]), 1
     else:
         first, last, step = int(found[1]), int(found[2]), int(found[3] or 1) or 1
     numbers = range(first, last + 1, step) if first <= last else range(first, last - 1, -step)
-    if len(numbers) > MAX_BRACE_WORDS:
-        raise UsageError(f"brace expansion to more than {MAX_BRACE_WORDS} words")
+    _check_brace_words(len(numbers))
     if found[4]:
         return [chr(number) for number in numbers]
     is_padded = re.match(r"-?0\d", found[1]) or re.match(r"-?0\d", found[2])

@@ -34,13 +34,20 @@ async def repacked(
             yield packer.compress(data)
         yield packer.flush()
         return
-    unpacker = zlib.decompressobj(wbits=FORMAT)
+    unpacker, rest = zlib.decompressobj(wbits=FORMAT), b""
     try:
         async for packed in parts:
-            # A little can become a thousand times as much.
-            yield unpacker.decompress(packed, PART_BYTES)
-            while unpacker.unconsumed_tail:
-                yield unpacker.decompress(unpacker.unconsumed_tail, PART_BYTES)
+            rest += packed
+            while rest:
+                if unpacker.eof:
+                    # Another member can follow; other data, such as padding, is ignored.
+                    if not rest.startswith(MAGIC):
+                        rest = rest[: len(MAGIC)]
+                        break
+                    unpacker = zlib.decompressobj(wbits=FORMAT)
+                # A little can become a thousand times as much.
+                yield unpacker.decompress(rest, PART_BYTES)
+                rest = unpacker.unused_data if unpacker.eof else unpacker.unconsumed_tail
     except zlib.error:
         raise UsageError("invalid magic") from None
     if not unpacker.eof:

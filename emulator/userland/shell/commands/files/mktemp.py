@@ -22,12 +22,15 @@ async def mktemp(ctx: ShellContext, argv: list[str]) -> int:
     directory = args.value("p", ctx.env.get("TMPDIR", "/tmp") if "t" in args else "")
     if not template:
         template, directory = "tmp.XXXXXX", directory or ctx.env.get("TMPDIR", "/tmp")
-    stem = template.rstrip("X")
-    if len(template) - len(stem) < 3:
+    # Only GNU's mktemp allows a suffix after the last X.
+    suffix = "" if ctx.style == "busybox" else template.rpartition("X")[2].rpartition("/")[2]
+    stem = template.removesuffix(suffix).rstrip("X")
+    count = len(template) - len(stem) - len(suffix)
+    if count < 3:
         ctx.err(f"mktemp: too few X's in template '{template}'\n")
         return 1
     while True:
-        name = stem + "".join(ctx.rng.choices(_LETTERS, k=len(template) - len(stem)))
+        name = stem + "".join(ctx.rng.choices(_LETTERS, k=count)) + suffix
         path = posixpath.join(directory, name)
         if not ctx.files.exists(ctx.path(path)):
             break

@@ -12,9 +12,9 @@ from podwire.emulator.userland.shell.escapes import unescape_echo, unescape_prin
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-# At most 4 digits, since a larger width could need gigabytes.
+# At most 4 digits, since a larger width could need gigabytes.  C's length modifiers are ignored.
 _CONVERSION: Final = re.compile(
-    r"%([-+ #0]*)(\*|[0-9]{0,4})(?:\.(\*|[0-9]{0,4}))?([%a-zA-Z])", re.ASCII
+    r"%([-+ #0]*)(\*|[0-9]{0,4})(?:\.(\*|[0-9]{0,4}))?[hjlLtz]*([%a-zA-Z])", re.ASCII
 )
 _INTEGERS: Final = "diouxX"
 _FLOATS: Final = "eEfFgG"

@@ -93,24 +93,23 @@ def _parse(text: str, now: datetime.datetime) -> datetime.datetime:
     """A time such as ``@0``, ``2018-05-09 10:00``, ``yesterday`` or ``2 hours ago``."""
     if re.fullmatch(r"@-?\d{1,12}(\.\d{1,9})?", text):
         return datetime.datetime.fromtimestamp(float(text[1:]), datetime.UTC)
-    rest, moment = text.strip(), now
-    for sign, count, unit, ago in _RELATIVE.findall(rest):
+    seconds = months = 0
+    for sign, count, unit, ago in _RELATIVE.findall(text):
         number = -int(count) if (sign == "-") != bool(ago) else int(count)
         if unit in _SECONDS:
-            moment += datetime.timedelta(seconds=number * _SECONDS[unit])
+            seconds += number * _SECONDS[unit]
         else:
-            months = moment.year * 12 + moment.month - 1 + number * (12 if unit == "year" else 1)
-            moment = moment.replace(year=months // 12, month=months % 12 + 1)
-    rest = _RELATIVE.sub("", rest).strip()
-    if rest in _DAYS:
-        return moment + datetime.timedelta(days=_DAYS[rest])
-    if not rest:
-        return moment
+            months += number * (12 if unit == "year" else 1)
+    rest, base = _RELATIVE.sub("", text).strip(), now
     if re.fullmatch(r"\d\d?:\d\d(:\d\d)?", rest):
         rest = f"{now:%Y-%m-%d} {rest:0>5}"
-    base = datetime.datetime.fromisoformat(rest.removesuffix(" UTC"))
-    base = base if base.tzinfo else base.replace(tzinfo=datetime.UTC)
-    return base.astimezone(datetime.UTC) + (moment - now)
+    if rest and rest not in _DAYS:
+        base = datetime.datetime.fromisoformat(rest.removesuffix(" UTC"))
+    year, month = divmod(base.year * 12 + base.month - 1 + months, 12)
+    first = base.replace(year=year, month=month + 1, day=1, tzinfo=base.tzinfo or datetime.UTC)
+    # Days that the month does not have carry over: February 31 is March 3.
+    offset = datetime.timedelta(days=base.day - 1 + _DAYS.get(rest, 0), seconds=seconds)
+    return (first + offset).astimezone(datetime.UTC)
 
 
 COMMAND: Final = Command(date, usage="date [-u] [-d TIME] [-I[SPEC]|-R] [+FORMAT]")

@@ -26,7 +26,7 @@ async def cat(ctx: ShellContext, argv: list[str]) -> int:
         return ctx.status
     number, was_empty = 0, False
     out = BatchedOutput(ctx.stdout)
-    async for line in input_lines(ctx, names, "cat", out):
+    async for line in input_lines(ctx, names, "cat", out, joins_files=True):
         if "s" in flags and was_empty and not line:
             continue
         was_empty = not line

@@ -31,7 +31,7 @@ async def fold(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"fold: invalid number of columns: '{options.get('w')}'\n")
         return 1
     out = BatchedOutput(ctx.stdout)
-    async for line in input_lines(ctx, names, "fold", out):
+    async for line in input_lines(ctx, names, "fold", out, joins_files=True):
         rest = line
         while len(rest) > width:
             blank = rest.rfind(" ", 0, width) + 1 if "s" in options else 0

@@ -89,12 +89,12 @@ async def grep(ctx: ShellContext, argv: list[str]) -> int:
         ctx.err(f"grep: {error}\n")
         return 2
     is_recursive = bool(flags & {"r", "R"})
-    names: Sequence[str] = options.names
+    names = options.names or ["." if is_recursive else "-"]
     if is_recursive:
-        names = [path for name in names or ["."] for path in _files(ctx, name, options.included)]
+        names = [path for name in names for path in _files(ctx, name, options.included)]
     shows_names = (len(names) > 1 or is_recursive or "H" in flags) and "h" not in flags
     found, status = False, 0
-    for name in names or ["-"]:
+    for name in names:
         if name != "-" and ctx.files.is_dir(ctx.path(name)):
             ctx.err(f"grep: {name}: Is a directory\n")
             continue
@@ -118,7 +118,7 @@ def _files(ctx: ShellContext, name: str, included: Sequence[str]) -> Iterator[st
     """The files below a directory."""
     if not ctx.files.is_dir(ctx.path(name)):
         base = posixpath.basename(name)
-        if not included or any(matches(pattern, base) for pattern in included):
+        if name == "-" or not included or any(matches(pattern, base) for pattern in included):
             yield name
         return
     try:
@@ -178,7 +178,7 @@ async def _search(
             else:
                 show(number, line, ":")
             await out.step()
-        last_shown = number
+            last_shown = number
         if matched == options.most and ("c" in flags or not options.after):
             break
     if "c" in flags and not lists:

@@ -19,9 +19,13 @@ async def rev(ctx: ShellContext, argv: list[str]) -> int:
     """Print the lines in the other direction."""
     names = _SYNTAXES[argv[0]].parse(argv).operands
     if argv[0] == "tac":
-        lines = await all_lines(ctx, names, "tac")
-        ctx.out("".join(f"{line}\n" for line in reversed(lines)))
-        return ctx.status
+        status = 0
+        for name in names or ["-"]:
+            lines = await all_lines(ctx, [name], "tac")
+            status = status or ctx.status
+            ctx.out("".join(f"{line}\n" for line in reversed(lines)))
+            await ctx.stdout.drain()
+        return status
     out = BatchedOutput(ctx.stdout)
     async for line in input_lines(ctx, names, "rev", out):
         out.write(line[::-1] + "\n")

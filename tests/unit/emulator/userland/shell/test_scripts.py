@@ -56,6 +56,18 @@ from tests.support.programs.shells import make_context, run
         ("printf '%s=%d\\n' a 1 b 2", 0, "a=1\nb=2\n"),
         ("hostname; uname -n", 0, "w1\nw1\n"),
         ("date -u +%Y-%m-%d", 0, "2018-05-09\n"),
+        ("date -d '2026-02-01 +1 month' +%F", 0, "2026-03-01\n"),
+        ("date -d '2026-03-31 1 month ago' +%F", 0, "2026-03-03\n"),
+        ("date -d '2024-02-29 1 year' +%F", 0, "2025-03-01\n"),
+        ("date -d '2026-01-31 1 day 1 month' +%F", 0, "2026-03-04\n"),
+        ("date -d '2026-01-31 1 month 1 month' +%F", 0, "2026-03-31\n"),
+        ("date -d '22 days 1 month ago' +%F", 0, "2018-05-01\n"),
+        ("echo 55296 1e999 | awk '{ printf \"%c%c\", $1, $2 }'", 0, "?\0"),
+        ("mktemp /tmp/aXXXXXX.txt | grep -v XXXXXX | grep -c '^/tmp/a......[.]txt$'", 0, "1\n"),
+        ("mktemp -u aXXXbXX.txt || mktemp -u aXXX/b", 1, ""),
+        ("echo x | grep -r --include='*.nope' x /run", 1, ""),
+        ("echo x | grep -rh --include='*.nope' x -", 0, "x\n"),
+        ("cd /tmp; printf b > f; echo a > g; cat -n f g; fold f g", 0, "     1\tba\nba\n"),
         ("nosuch 2> /dev/null || echo missing", 0, "missing\n"),
         ("nosuch 2>&1 | cat", 0, "sh: 1: nosuch: not found\n"),
         ("A=b env | grep ^A=", 0, "A=b\n"),
@@ -246,6 +258,19 @@ async def test_command_nesting_is_limited() -> None:
         status, _, err = await run(script)
         assert (status, "more than 20 nested commands" in err) == (2, True)
     assert await run("(" * 19 + "echo deep" + ")" * 19) == (0, "deep\n", "")
+
+
+@pytest.mark.parametrize(
+    ("word", "message"),
+    [
+        pytest.param("{a," * 3000 + "}" * 3000, "more than 20 nested braces", id="deep"),
+        ("{{1..60000},{1..60000}}", "more than 100000 words"),
+        ("{1..400}{1..400}", "more than 100000 words"),
+        ("{1..400}'a'{1..400}", "more than 100000 words"),
+    ],
+)
+async def test_brace_expansion_is_limited(word: str, message: str) -> None:
+    assert message in (await run(f"echo {word}"))[2]
 
 
 async def test_an_escaped_newline_is_removed_within_quotes_too() -> None:
