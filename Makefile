@@ -290,7 +290,7 @@ dashboard-types: setup
 # With a shared cache, the second run would take the first one's file times for its own.
 contracts: setup ## Check the import contracts
 	$(TIMED) $(BIN)/lint-imports
-	$(TIMED)-cycles $(BIN)/lint-imports --config tools/import-cycles.toml \
+	$(TIMED)-cycles $(BIN)/lint-imports tools/import-cycles.toml \
 	  --cache-dir .import_linter_cache/cycles
 
 # During development: the tests that run in one process, with fewer examples of each property.
