@@ -238,6 +238,19 @@ async def test_the_remedy_ends_a_loop(podwire_cluster: Cluster, harm: str, repai
     assert (repaired.delivered, repaired.cause) == (True, "")
 
 
+@pytest.mark.podwire(time="virtual", nodes=2, network="flannel")
+async def test_the_remedy_for_a_loop_restores_a_devices_routes(podwire_cluster: Cluster) -> None:
+    cluster = podwire_cluster
+    await set_scene(cluster)
+    add, link = "ip route add 198.51.100.0/24 dev flannel.1", "ip link set flannel.1"
+    script = f"while true; do {add}; sleep 19; {link} down; sleep 9; {link} up; done"
+    await in_background(cluster, "node-0", script)
+    await asyncio.sleep(3 * 28 + 20)
+    remedy = (await trace(cluster, "http://web/")).remedy
+    await cluster.exec("node-0", *shlex.split(remedy.partition(" -- ")[2]))
+    assert "flannel.1" in await sh(cluster, "node-0", "ip route show 198.51.100.0/24")
+
+
 async def test_dropped_calls_show_what_a_pod_depends_on(podwire_cluster: Cluster) -> None:
     cluster = podwire_cluster
     await set_scene(cluster)
