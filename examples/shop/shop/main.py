@@ -4,12 +4,13 @@ import json
 import socket
 from pathlib import Path
 
+import asyncpg
 from aiohttp import web
 
 from shop import carts, database
 
 PRICES = json.loads(Path("/etc/shop/prices.json").read_text())
-POOL = web.AppKey("pool")
+POOL = web.AppKey("pool", asyncpg.Pool)
 routes = web.RouteTableDef()
 
 

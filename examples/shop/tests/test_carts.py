@@ -7,7 +7,7 @@ pytestmark = [pytest.mark.podwire(nodes=1), pytest.mark.usefixtures("database")]
 
 async def cart_in_each_replica(http, customer):
     """Request a cart until both replicas have responded, and return it by their names."""
-    carts = {}
+    carts: dict[str, list[str]] = {}
     while len(carts) < 2:
         response = await http.get(f"/carts/{customer}")
         carts[response.headers["Served-By"]] = await response.json()

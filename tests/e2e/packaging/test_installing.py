@@ -198,8 +198,10 @@ def test_type_checkers_accept_the_examples_with_the_wheel(
     shutil.copytree(ROOT / "examples", tmp_path / "examples")
     # A checker that does not see our types would accept this file too.
     (tmp_path / "mistake.py").write_text('import podwire\n\npodwire.Cluster(nodes="2")\n')
+    # Several examples have a conftest.py, so mypy must name modules by their paths.
+    mypy = ("--check-untyped-defs", "--ignore-missing-imports", "--explicit-package-bases")
     options = {
-        "mypy": ["--python-executable", python, "--check-untyped-defs", "--ignore-missing-imports"],
+        "mypy": ["--python-executable", python, *mypy],
         "pyright": ["--pythonpath", python],
     }
     done = subprocess.run(
