@@ -30,7 +30,7 @@ from tests.support.harness import Podwire, wait_for
 from tests.support.inner_pytest import run_plain_pytest
 from tests.support.loopback import OWN_PREFIX
 from tests.support.terminals import Terminals, etcd_flags, is_up, name_with_free_block
-from tests.support.upstream import server_directory
+from tests.support.upstream import restarts_api_server, server_directory
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -248,6 +248,10 @@ async def test_code_replaces_an_image_but_not_in_the_users_pods(user: User) -> N
     volumes = [{"name": "mode", "configMap": {"name": "mode"}}]
     manifests = [config_map("mode", mode="sale"), workloads.service("shop")]
     async with Cluster.attach(user.name) as cluster:
+        if user.status()["controlplane"].get("kind") == "real":
+            with pytest.raises(UsageError, match="image= needs the built-in control plane"):
+                await cluster.serve(create, image="shop").__aenter__()
+            return
         with pytest.raises(UsageError, match=r"selects pod/web.* this run did not create"):
             await cluster.serve(shop, image="nginx").__aenter__()
         async with cluster.serve(create, image="shop"):
@@ -392,6 +396,7 @@ def files_with(user: User, text: str) -> list[Path]:
     return [file for file in files if file.is_file() and text in file.read_text()]
 
 
+@restarts_api_server
 async def test_an_edited_secret_is_restored_after_a_crash_without_a_file(user: User) -> None:
     secret = config_map("password", value="dXNlcg==") | {"kind": "Secret"}
     async with RestClient(KubeConfig.from_file(user.env["KUBECONFIG"])) as client:
