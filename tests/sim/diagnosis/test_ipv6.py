@@ -35,10 +35,11 @@ async def set_scene(cluster: Cluster, *more: dict[str, Any]) -> str:
 
 
 async def repair(cluster: Cluster, remedy: str) -> None:
-    """Run the command with which a remedy ends."""
-    words = shlex.split(remedy.partition(": ")[2])
-    at = words.index("--")
-    await sh(cluster, words[at - 1], shlex.join(words[at + 1 :]))
+    """Run the commands with which a remedy ends."""
+    for command in remedy.partition(": ")[2].split(" && "):
+        words = shlex.split(command)
+        at = words.index("--")
+        await sh(cluster, words[at - 1], shlex.join(words[at + 1 :]))
 
 
 @pytest.mark.thorough("calico-racks")

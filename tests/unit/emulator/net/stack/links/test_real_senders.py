@@ -23,10 +23,13 @@ class Nodes:
     def __init__(self) -> None:
         self.changed: list[str] = []
         self.own, self.entry = (
-            RealSenders({ENTRY: "entry"}.get, self._notify, partial(self.changed.append, name))
+            RealSenders(self._node_of, self._notify, partial(self.changed.append, name))
             for name in ("own", "entry")
         )
         self._notices: list[tuple[Tuple, int, Callable[[], None]]] = []
+
+    def _node_of(self, address: int) -> str:
+        return "entry" if address == ENTRY else ""
 
     def _notify(self, node: str, key: Tuple, sender: int, done: Callable[[], None]) -> None:
         self._notices.append((key, sender, done))
