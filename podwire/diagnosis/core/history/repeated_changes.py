@@ -169,8 +169,9 @@ class Repeated(NamedTuple):
             commands.append(repair["command"])
         # A device that comes up again does not get its routes and neighbor entries back.
         for change in self.still_in_effect(evidence):
-            has_losses = len(change["effects"]) > 1 and len(change["undo"]) > len(commands)
-            if _thing_of(change)[0] == "device" and has_losses:
+            if commands and [words[:3] for words in change["undo"]] == [["ip", "link", "set"]]:
+                continue  # the repair already does that
+            if _thing_of(change)[0] == "device" and len(change["effects"]) > 1 and change["undo"]:
                 advice += "; then restore what was lost with the device"
                 commands += change["undo"]
                 break
