@@ -74,7 +74,7 @@ class _Server(uvicorn.Server):
     """A server whose runs depend neither on optional packages nor on memory addresses."""
 
     def __init__(self, app: WatchedApp) -> None:
-        config = _Config(app, http=H11Protocol, ws="wsproto", workers=1)
+        config = _Config(app, http=H11Protocol, ws="websockets-sansio", workers=1)
         config.load()
         super().__init__(config)
         self.server_state = _State()
